@@ -90,6 +90,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
                 dirs,
                 replica_bytes,
                 replica_dirs: BTreeMap::new(),
+                hidden: BTreeMap::new(),
             }));
         }
     }

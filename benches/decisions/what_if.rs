@@ -85,6 +85,7 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
                     dirs,
                     replica_bytes,
                     replica_dirs: BTreeMap::new(),
+                    hidden: BTreeMap::new(),
                 }),
             ];
 

@@ -297,6 +297,7 @@ impl Network for SimulatedNetwork {
                         dirs: vec![dir],
                         replica_bytes,
                         replica_dirs,
+                        hidden: BTreeMap::new(),
                     })
                 }
                 Answer::Configs {

@@ -10,7 +10,7 @@ use super::client::{ApiEndpoint, ask_status};
 use super::progress_bar::ProgressBar;
 use super::standard_output::StandardOutput;
 use crate::adapters::kafka::wire::{
-    ClusterView, Connection, ResponseError, Rights, WireError, is_denial,
+    ClusterView, Connection, LogDir, ResponseError, Rights, WireError, is_denial,
 };
 use crate::command_language::address::ApiAddress;
 use crate::command_language::assistant::chat_tools;
@@ -26,6 +26,7 @@ use crate::node::language_model::language_model;
 use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_model::answer::checkup::{Checkup, CheckupSettings, ModeSource};
 use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::acl::{AclResource, ResourceType};
@@ -170,8 +171,10 @@ pub(super) async fn run(
         isolate_after: settings.isolate.after_if_set(),
     };
     let (connections, unreachable) = connect_to_all(&kafka, &cluster).await;
+    let hidden_partitions = hidden_partitions(&connections).await;
     let broker_timeouts = read_timeouts(connections, &cluster).await;
     let checkup = Checkup {
+        hidden_partitions,
         unreachable,
         broker_timeouts,
         ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await
@@ -213,6 +216,26 @@ async fn connect_to_all(
     }
 
     (connections, unreachable)
+}
+
+/// Looks for replicas of topics that this user may not describe. A broker that does not list its
+/// log directories adds none; the check of that ability reports a missing right.
+async fn hidden_partitions(
+    connections: &BTreeMap<BrokerId, Connection>,
+) -> Option<HiddenPartitions> {
+    let answers = connections.iter().map(async |(broker, connection)| {
+        let dirs = connection.log_dirs(DOCTOR_TIMEOUT).await.ok()?;
+        let hosted = LogDir::partitions_in(&dirs.body);
+        let hidden = connection.hidden_among(hosted, DOCTOR_TIMEOUT).await.ok()?;
+        Some((*broker, hidden))
+    });
+
+    let answers = join_all(answers).await;
+    HiddenPartitions::sum(answers.iter().flatten().flat_map(|(broker, hidden)| {
+        hidden
+            .iter()
+            .map(|(topic, numbers)| (*broker, topic, numbers))
+    }))
 }
 
 /// Asks each broker for its timeouts, because a broker knows only its own settings file.

@@ -153,7 +153,15 @@ impl Planner<'_> {
                 self.fewer_replicas(topic, available)
             })
         })?;
-        self.change_replicas(replica_changes(placed))
+        let plan = self.change_replicas(replica_changes(placed));
+
+        // The replicas that Tanist can see move anyway, because their broker may be dead.
+        match (plan, self.cluster.readings.hidden_partitions_on(broker)) {
+            (Err(ChangeRefusal::NothingToChange), Some(hidden)) => {
+                Err(ChangeRefusal::HiddenPartitions(hidden))
+            }
+            (plan, _) => plan,
+        }
     }
 
     /// Refuses if a partition of this broker has no leader. It must be recovered before a drain.

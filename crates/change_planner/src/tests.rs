@@ -405,6 +405,7 @@ fn each_disk_counts_and_kafka_fills_the_one_with_fewest_replicas() {
             replica_dirs: (0..10)
                 .map(|number| (other(number), usize::from(number > 2)))
                 .collect(),
+            hidden: [].into(),
         });
 
         show(cluster.plan(&replicas(3)))
@@ -1299,6 +1300,24 @@ fn drain_without_a_leader_names_the_awaited_broker() {
         };
         assert!(awaited.iter().eq(&[BrokerId(1)]));
     }
+}
+
+#[test]
+fn drain_does_not_call_a_broker_with_hidden_replicas_empty() {
+    let mut cluster = Cluster::parse(SMALL);
+    let hidden = tanist_failover::fixture::hidden_payroll_on(1, Timestamp(2));
+    cluster.readings.note_log_dirs(&hidden);
+    let drain = ChangeRequest::Drain {
+        broker: BrokerId(1),
+    };
+
+    cluster.carry_out(cluster.plan(&drain).unwrap());
+    cluster.readings.note_log_dirs(&hidden);
+    let again = cluster.plan(&drain);
+    assert!(
+        matches!(again, Err(ChangeRefusal::HiddenPartitions(_))),
+        "{again:?}"
+    );
 }
 
 #[test]

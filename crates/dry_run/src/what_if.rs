@@ -146,11 +146,20 @@ impl<'a> DryRun<'a> {
         }
     }
 
-    /// Returns the basis of an answer in which racks fail.
-    fn basis_for_racks(&self) -> ForecastBasis {
+    /// Returns the basis of an answer in which these brokers fail, alone or with their racks.
+    fn basis_for(&self, brokers: &BTreeSet<BrokerId>, rack_fails: bool) -> ForecastBasis {
         let mut basis = self.basis.clone();
-        let unknown = brokers_without_rack(self.topology).map(UnknownFact::Racks);
-        basis.unknown.extend(unknown);
+        if rack_fails {
+            let unknown = brokers_without_rack(self.topology).map(UnknownFact::Racks);
+            basis.unknown.extend(unknown);
+        }
+        if let Some(hidden) = &self.cluster.hidden_partitions
+            && !hidden.brokers.is_disjoint(brokers)
+        {
+            basis
+                .unknown
+                .insert(UnknownFact::HiddenPartitions(hidden.clone()));
+        }
         basis
     }
 
@@ -213,9 +222,10 @@ impl<'a> DryRun<'a> {
             ))
         });
 
+        let all = self.topology.brokers.keys().copied().collect();
         SingleFailuresView {
             fault,
-            basis: self.basis_for_racks(),
+            basis: self.basis_for(&all, true),
             failures,
         }
     }
@@ -259,11 +269,7 @@ impl<'a> DryRun<'a> {
 
         let mut view = WhatIfView {
             fault: failure.fault,
-            basis: if rack_fails {
-                self.basis_for_racks()
-            } else {
-                self.basis.clone()
-            },
+            basis: self.basis_for(&failure.brokers, rack_fails),
             kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.topology),
             with_tanist: with_tanist.forecast.by_topic(failed, self.topology),
             applications: None,

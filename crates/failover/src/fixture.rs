@@ -123,6 +123,15 @@ pub fn log_dirs_reading(
         dirs,
         replica_bytes,
         replica_dirs: BTreeMap::new(),
+        hidden: BTreeMap::new(),
+    }
+}
+
+/// Returns a reading that shows two partitions of the topic "payroll", which an ACL hides.
+pub fn hidden_payroll_on(broker: i32, sent_at: Timestamp) -> LogDirsReading {
+    LogDirsReading {
+        hidden: [("payroll".to_owned(), [0, 1].into())].into(),
+        ..log_dirs_reading(broker, sent_at, vec![log_dir("/data", None)], [].into())
     }
 }
 

@@ -533,6 +533,7 @@ impl StatusView {
             },
             missing: BTreeSet::new(),
             unavailable_probes: BTreeSet::new(),
+            hidden_partitions: None,
             problems: Vec::new(),
         }
     }

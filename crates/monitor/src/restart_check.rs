@@ -132,6 +132,12 @@ impl Monitor {
             );
         }
 
+        // The restart of a broker that is down takes nothing away, from hidden partitions either.
+        if !is_down {
+            let hidden = self.readings.hidden_partitions_on(broker);
+            reasons.extend(hidden.map(RestartObjection::HiddenPartitions));
+        }
+
         reasons.extend(self.controller_objection(ControllerId(broker.0), check.interruption));
         let running = status
             .plans
@@ -357,7 +363,7 @@ impl RestartEffect {
 mod tests {
     use super::*;
     use crate::tests::monitor_at;
-    use tanist_failover::fixture::{offsets_reading, partition};
+    use tanist_failover::fixture::{hidden_payroll_on, offsets_reading, partition};
     use tanist_model::answer::status::BrokerView;
     use tanist_model::basics::ids::{ChangeId, IncidentId, Offset};
     use tanist_model::change::request::ChangeRequest;
@@ -418,6 +424,20 @@ mod tests {
             Interruption::Forbidden,
         );
         assert_eq!(found, expected, "{partitions}");
+    }
+
+    #[test]
+    fn hidden_replicas_forbid_only_the_restart_of_their_broker() {
+        for (broker, objects) in [(1, true), (2, false)] {
+            let mut monitor = monitor("p0 led b1 of 1,2,3 isr 1,2,3 min 2");
+            monitor.note(&Observation {
+                at: AT,
+                fact: Fact::LogDirs(hidden_payroll_on(broker, AT)),
+            });
+
+            let found = objections(&monitor, &StatusView::empty(), Interruption::Accepted);
+            assert_eq!(!found.is_empty(), objects, "{found:?}");
+        }
     }
 
     #[test]

@@ -58,6 +58,11 @@ impl Monitor {
         risks.extend(brokers_without_rack(topology).map(|brokers| Risk::NoRack { brokers }));
         risks.extend(uneven_racks(topology, &fresh, &by_rack));
         risks.extend(self.readings.no_offsets_topic().map(Risk::NoOffsetsTopic));
+        risks.extend(
+            self.readings
+                .hidden_partitions()
+                .map(Risk::HiddenPartitions),
+        );
         risks.extend(controller_majority(&self.readings));
         risks.extend(disks(&self.readings, topology));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);

@@ -9,7 +9,8 @@ use expect_test::{Expect, expect};
 
 use super::{AnswerSettings, Monitor};
 use tanist_failover::fixture::{
-    log_dir, log_dirs_reading, offsets_reading, partition, topic, topology_reading,
+    hidden_payroll_on, log_dir, log_dirs_reading, offsets_reading, partition, topic,
+    topology_reading,
 };
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::risk::{Risk, RisksView};
@@ -77,6 +78,38 @@ fn healthy_cluster_has_no_risks() {
             No risks found: any one broker can fail, and all topics still accept writes.
         "#]],
     );
+}
+
+#[test]
+fn hidden_topic_is_a_risk_until_the_metadata_shows_it() {
+    let cluster = format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n");
+    let mut monitor = monitor_at(START, &cluster);
+    for broker in [2, 3] {
+        note(
+            &mut monitor,
+            START,
+            Fact::LogDirs(hidden_payroll_on(broker, START)),
+        );
+    }
+    show_risks(
+        &monitor,
+        START,
+        &expect![[r#"
+        1 risk
+
+        1.  Tanist cannot see 2 partitions of payroll on b2 and b3, because its Kafka user lacks Describe on that
+              topic. So it is not known what stops if one of these brokers fails.
+            Grant the right, and remove any ACL that denies it. This prints the command:
+              tanist doctor --acls --config FILE
+    "#]],
+    );
+
+    let mut granted = topology_reading(&cluster, START);
+    for topic in Arc::make_mut(&mut granted.topology).topics.values_mut() {
+        topic.name = "payroll".to_owned();
+    }
+    note(&mut monitor, START, Fact::Topology(granted));
+    assert_eq!(risks(&monitor, START, 3).risks, []);
 }
 
 #[test]

@@ -23,7 +23,7 @@ use self::copying::CopyTable;
 use self::lost_records::Acknowledged;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::answer::advice::KafkaTimeout;
-use tanist_model::answer::risk::{NoOffsetsTopic, UnavailableProbe};
+use tanist_model::answer::risk::{HiddenPartitions, NoOffsetsTopic, UnavailableProbe};
 use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
@@ -226,6 +226,38 @@ impl Readings {
             self.broker_setting(NoOffsetsTopic::SETTING)?,
             topology.brokers.len(),
         )
+    }
+
+    /// Returns the partitions that an ACL hides from this node.
+    pub fn hidden_partitions(&self) -> Option<HiddenPartitions> {
+        self.hidden_partitions_of(self.topology()?.brokers.keys().copied())
+    }
+
+    /// Returns the hidden partitions of which this broker has a replica.
+    pub fn hidden_partitions_on(&self, broker: BrokerId) -> Option<HiddenPartitions> {
+        self.hidden_partitions_of([broker].into_iter())
+    }
+
+    fn hidden_partitions_of(
+        &self,
+        brokers: impl Iterator<Item = BrokerId>,
+    ) -> Option<HiddenPartitions> {
+        let mut replicas = Vec::new();
+        for broker in brokers {
+            let hidden = self.log_dirs.get(&broker).map(|dirs| dirs.hidden());
+            for (topic, numbers) in hidden.into_iter().flatten() {
+                replicas.push((broker, topic, numbers));
+            }
+        }
+        if replicas.is_empty() {
+            return None;
+        }
+
+        // The last reading of a broker that is down can be from before the right was granted.
+        let topics = self.topology()?.topics.values();
+        let visible: BTreeSet<&String> = topics.map(|topic| &topic.name).collect();
+        replicas.retain(|(_, topic, _)| !visible.contains(topic));
+        HiddenPartitions::sum(replicas.into_iter())
     }
 
     /// Stores an observation about the cluster. Ignores observations about connections.

@@ -26,7 +26,7 @@ use tanist_model::failover::observation::{
 use tanist_model::kafka::lost_records::EpochQuery;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::kafka::timeouts;
-use tanist_model::kafka::topology::{OngoingReassignment, Topology};
+use tanist_model::kafka::topology::{NamedPartitions, OngoingReassignment, Topology};
 use tanist_model::settings::broker::{AUTHORIZER, BROKER_SETTINGS};
 use tanist_model::settings::topic::{
     LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS,
@@ -65,6 +65,10 @@ pub(super) struct Directory {
     pub(super) brokers: BTreeMap<BrokerId, Endpoint>,
     /// Shared, so that a long request does not hold the lock.
     topics: Arc<TopicNames>,
+    /// The topics in the newest list of all topics.
+    listed: BTreeSet<TopicId>,
+    /// The topics on each broker that an ACL hid at the last reading of its log directories.
+    hidden: BTreeMap<BrokerId, BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -79,6 +83,8 @@ impl Directory {
             cluster,
             brokers: BTreeMap::new(),
             topics: Arc::default(),
+            listed: BTreeSet::new(),
+            hidden: BTreeMap::new(),
         }
     }
 
@@ -90,9 +96,20 @@ impl Directory {
         }
     }
 
-    /// Forgets deleted topics once they are the majority. A single broker may not know the newest
-    /// topics yet.
-    fn forget_topics_except(&mut self, existing: &Topology) {
+    fn is_listed(&self, topic: &str) -> bool {
+        let id = self.topics.ids.get(topic);
+        id.is_some_and(|id| self.listed.contains(id))
+    }
+
+    fn was_hidden(&self, topic: &str, broker: BrokerId) -> bool {
+        let hidden = self.hidden.get(&broker);
+        hidden.is_some_and(|hidden| hidden.contains(topic))
+    }
+
+    /// Notes a list of all topics. The names of deleted topics stay until they are the majority,
+    /// because a single broker may not know the newest topics yet.
+    fn note_all_topics(&mut self, existing: &Topology) {
+        self.listed = existing.topics.keys().copied().collect();
         if existing.topics.len().saturating_mul(2) < self.topics.by_id.len() {
             let topics = Arc::make_mut(&mut self.topics);
             topics
@@ -236,11 +253,7 @@ impl Exchange {
             }
             Request::FetchEpochEnds(epochs) => self.read_epoch_ends(epochs).await?,
             Request::OpenTransactions(ids) => self.read_open_transactions(&ids, &names).await?,
-            Request::LogDirs => Reply::LogDirs(log_dirs_reading(
-                self.broker(),
-                &open.log_dirs(within).await?,
-                &names,
-            )),
+            Request::LogDirs => Reply::LogDirs(self.read_log_dirs(&names).await?),
             Request::BrokerSettings => Reply::BrokerSettings(self.read_broker_settings().await?),
             Request::TopicSettings(topics) => {
                 Reply::TopicSettings(self.read_topic_settings(&topics, &names).await?)
@@ -359,6 +372,28 @@ impl Exchange {
             high_watermarks,
             withheld,
         })
+    }
+
+    /// Reads the log directories, and finds out whether an ACL hides topics in them.
+    async fn read_log_dirs(&self, names: &TopicNames) -> Result<LogDirsReading, CallError> {
+        let broker = self.broker();
+        let answer = self.open.log_dirs(self.within).await?;
+
+        // Kafka logs each denial, so a topic is asked for only once. It stays hidden until it
+        // appears in the list of all topics.
+        let (mut hidden, unexplained): (NamedPartitions, NamedPartitions) = {
+            let partitions = LogDir::partitions_in(&answer.body);
+            let directory = lock(&self.directory);
+            partitions
+                .into_iter()
+                .filter(|(topic, _)| !directory.is_listed(topic))
+                .partition(|(topic, _)| directory.was_hidden(topic, broker))
+        };
+        hidden.extend(self.open.hidden_among(unexplained, self.within).await?);
+        let topics = hidden.keys().cloned().collect();
+        lock(&self.directory).hidden.insert(broker, topics);
+
+        Ok(log_dirs_reading(broker, &answer, names, hidden))
     }
 
     async fn read_epoch_ends(
@@ -497,7 +532,7 @@ impl Exchange {
         let topology = self.topology(Some(cluster?), topics?).await;
 
         if named.is_none() {
-            lock(&self.directory).forget_topics_except(&topology);
+            lock(&self.directory).note_all_topics(&topology);
         }
         Ok(Reply::Metadata(topology))
     }
@@ -720,6 +755,7 @@ fn log_dirs_reading(
     broker: BrokerId,
     answer: &Answer<Vec<LogDir>>,
     names: &TopicNames,
+    hidden: NamedPartitions,
 ) -> LogDirsReading {
     let mut replica_bytes = BTreeMap::new();
     let mut replica_dirs = BTreeMap::new();
@@ -746,6 +782,7 @@ fn log_dirs_reading(
         dirs,
         replica_bytes,
         replica_dirs,
+        hidden,
     }
 }
 
@@ -822,7 +859,7 @@ mod tests {
                 )
             };
 
-            directory.forget_topics_except(&Topology {
+            directory.note_all_topics(&Topology {
                 topics: existing.iter().map(topic).collect(),
                 ..Topology::default()
             });

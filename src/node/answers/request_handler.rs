@@ -260,8 +260,8 @@ impl RequestHandler {
     }
 
     async fn checkup(&self, request: &OperatorRequest) -> OperatorResponse {
-        let fast_failover = match self.status(request).await {
-            Ok(status) => status.fast_failover,
+        let status = match self.status(request).await {
+            Ok(status) => status,
             Err(answer) => return *answer,
         };
         let mode = *self.mode.borrow();
@@ -269,7 +269,7 @@ impl RequestHandler {
         let known = CheckupSettings {
             mode,
             mode_source,
-            fast_failover,
+            fast_failover: status.fast_failover,
             timeout: self.detect_timeout,
             failover_waits: self.failover_waits,
             isolate_after: self.isolate_after,
@@ -277,6 +277,7 @@ impl RequestHandler {
 
         match checkup::check_for_node(&self.kafka, known).await {
             Some(mut checkup) => {
+                checkup.hidden_partitions = status.hidden_partitions;
                 checkup.broker_timeouts = self.monitor.with(|monitor| monitor.broker_timeouts());
                 OperatorResponse::Checkup(Box::new(conclude(checkup)))
             }

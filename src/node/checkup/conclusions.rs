@@ -95,6 +95,7 @@ mod tests {
             reading_load: None,
             lacks_other_replicas: false,
             no_offsets_topic: None,
+            hidden_partitions: None,
             unreachable: BTreeMap::new(),
             broker_timeouts: Vec::new(),
             session_timeout: DEFAULT_SESSION_TIMEOUT,

@@ -137,6 +137,7 @@ fn observations() -> Vec<Fact> {
             sent_at: NOW,
             dirs: vec![dir("/data/1", Some((1000, 400))), dir("/data/2", None)],
             replica_dirs: BTreeMap::new(),
+            hidden: BTreeMap::new(),
             replica_bytes: BTreeMap::new(),
         }),
         ping(1, 2),

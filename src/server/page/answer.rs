@@ -121,6 +121,7 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
         why,
         ChangeRefusal::Unhealthy { .. }
             | ChangeRefusal::NoLeaderToCopyFrom { .. }
+            | ChangeRefusal::HiddenPartitions(_)
             | ChangeRefusal::ReplicaDown { .. }
             | ChangeRefusal::BrokerDown { .. }
             | ChangeRefusal::TooFewBrokers { .. }

@@ -19,8 +19,8 @@ use tanist_observe::readiness::failover_obstacle;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost,
     broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
-    controller_unreachable, duplicate_node, faulted_node, login_failed, missing_readings,
-    nodes_abstain, over, paused_for_long, silent_node, slow_commits, two_trios,
+    controller_unreachable, duplicate_node, faulted_node, hidden_partitions, login_failed,
+    missing_readings, nodes_abstain, over, paused_for_long, silent_node, slow_commits, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -109,6 +109,11 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             changes_denied(&denied),
             Duration::ZERO,
         ));
+    }
+
+    if let Some(hidden) = situation.readings.hidden_partitions() {
+        let text = hidden_partitions(&hidden);
+        problems.push(AlertProblem::ticket("hidden-topics", text, Duration::ZERO));
     }
 
     let differences = settings_differences(&snapshot.voters, situation.state);

@@ -322,7 +322,7 @@ fn continue_change(
         }
         NextPart::Wait => {}
         NextPart::End => {
-            if let Some(status) = final_status(change, round.step.state, round.snapshot) {
+            if let Some(status) = final_status(change, round) {
                 round.records.write_status(id, status);
             }
         }
@@ -332,7 +332,8 @@ fn continue_change(
 }
 
 /// Returns the status of a change that has no step left, or `None` if it is not known yet.
-fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<ChangeStatus> {
+fn final_status(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStatus> {
+    let snapshot = round.snapshot;
     let unfinished = ChangeStatus::OutOfDate {
         why: ChangeRefusal::ClusterChanged,
     };
@@ -340,7 +341,10 @@ fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<C
     // Tanist forgets the old replica orders when a promotion is done. If partitions are left, the
     // brokers therefore stay demoted until the next promotion.
     if let ChangeRequest::Promote { brokers } = &change.plan.request
-        && state.has_partitions_to_promote(brokers, &snapshot.topology)
+        && round
+            .step
+            .state
+            .has_partitions_to_promote(brokers, &snapshot.topology)
     {
         return Some(unfinished);
     }
@@ -350,6 +354,14 @@ fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<C
     }
 
     // People switch a broker off when its drain is done, so no replica may be left there.
+    let readings = round.step.observations.tracker.readings();
+    if let ChangeRequest::Drain { broker } = change.plan.request
+        && let Some(hidden) = readings.hidden_partitions_on(broker)
+    {
+        let why = ChangeRefusal::HiddenPartitions(hidden);
+        return Some(ChangeStatus::OutOfDate { why });
+    }
+
     let Some(left) = partition_left_behind(&change.plan, &snapshot.topology) else {
         return Some(ChangeStatus::Done);
     };

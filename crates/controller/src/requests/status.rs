@@ -101,6 +101,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         },
         missing: missing(context, snapshot.missing, role),
         unavailable_probes: unavailable_probes(context, snapshot.reports.get(&context.options.me)),
+        hidden_partitions: context.observations.tracker.readings().hidden_partitions(),
         problems: settings_problems(context),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
 use super::world::{VICTIM, World};
 use crate::event::{Event, GroupSummary, NodeRole, PauseFile};
-use tanist_failover::fixture::{log_dir, log_dirs_reading};
+use tanist_failover::fixture::{hidden_payroll_on, log_dir, log_dirs_reading};
 use tanist_failover::policy::Policy;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId, Term};
@@ -265,6 +265,23 @@ fn nearly_full_disk_is_a_ticket_until_it_has_room() {
         world.commit_for_seconds(10);
         assert_eq!(active(&world).contains(&ticket), is_open, "{percent} %");
     }
+}
+
+#[test]
+fn hidden_topic_is_a_ticket_until_no_broker_has_it() {
+    let mut world = auto();
+    world.fact(Fact::LogDirs(hidden_payroll_on(VICTIM.0, world.now().at)));
+    world.log_dirs_due.insert(VICTIM, u64::MAX);
+    world.commit_for_seconds(10);
+    let ticket = format!(
+        "Ticket hidden-topics: Tanist cannot see 2 partitions of payroll on {VICTIM}, because its \
+         Kafka user lacks Describe on that topic"
+    );
+    assert_eq!(active(&world), [ticket]);
+
+    fill_disk(&mut world, 10);
+    world.commit_for_seconds(70);
+    assert_eq!(active(&world), [""; 0]);
 }
 
 #[test]

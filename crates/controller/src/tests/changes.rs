@@ -82,6 +82,7 @@ impl World {
                     sent_at,
                     dirs: Vec::new(),
                     replica_dirs: [].into(),
+                    hidden: [].into(),
                     replica_bytes,
                 };
                 self.fact(Fact::LogDirs(reading));

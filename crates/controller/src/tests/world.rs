@@ -488,6 +488,7 @@ impl World {
                     dirs,
                     replica_bytes,
                     replica_dirs,
+                    hidden: BTreeMap::new(),
                 }));
             }
         }

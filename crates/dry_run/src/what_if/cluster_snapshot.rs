@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hosts::forwarding_timeout;
 use tanist_failover::policy::Policy;
+use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::audit::record::RECORD_VERSION;
 use tanist_model::basics::chain::sha256;
 use tanist_model::basics::ids::{ClusterId, ControllerId, Digest, Listener, Rack};
@@ -37,6 +38,8 @@ pub struct ClusterSnapshot {
     pub(super) controllers: BTreeSet<ControllerId>,
     pub(super) silent_controllers: BTreeSet<ControllerId>,
     pub(super) failures: FreshFailures,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) hidden_partitions: Option<HiddenPartitions>,
     pub(super) snapshot: Snapshot,
 }
 
@@ -89,6 +92,7 @@ impl ClusterSnapshot {
             controllers: readings.voters.keys().copied().collect(),
             silent_controllers: readings.silent_controllers().into_iter().collect(),
             failures,
+            hidden_partitions: readings.hidden_partitions(),
             snapshot,
         }
     }
@@ -101,6 +105,13 @@ impl ClusterSnapshot {
         topology.cluster = ClusterId("anonymous".to_owned());
         for (number, topic) in (1_u64..).zip(topology.topics.values_mut()) {
             topic.name = format!("topic{number}");
+        }
+
+        if let Some(hidden) = &mut self.hidden_partitions {
+            hidden.topics = (1_u64..)
+                .zip(hidden.topics.values())
+                .map(|(number, count)| (format!("hidden{number}"), *count))
+                .collect();
         }
 
         let racks: BTreeSet<Rack> = topology

@@ -4,6 +4,7 @@ use super::*;
 use tanist_failover::fixture::{PLAIN, crashed, parse};
 use tanist_failover::policy::Mode;
 use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::audit::record::RECORD_VERSION;
 use tanist_model::basics::ids::ControllerId;
 use tanist_model::failover::snapshot::IsolationLimits;
@@ -468,6 +469,20 @@ fn rack_with_two_nodes_gets_no_failover() {
     let view = view(&shared, "rack:a", BrokerFailure::Hang);
     assert_eq!(view.lost_nodes, Some([NodeId(2), NodeId(3)].into()));
     assert!(!view.decisions.iter().any(has_plan_to_run));
+}
+
+#[test]
+fn failure_of_a_broker_with_hidden_replicas_is_not_safe() {
+    let mut cluster = cluster(PLAIN);
+    cluster.hidden_partitions = Some(HiddenPartitions {
+        topics: [("payroll".to_owned(), 2)].into(),
+        brokers: [BrokerId(3)].into(),
+    });
+
+    assert!(view(&cluster, "b1", BrokerFailure::Crash).is_safe());
+    assert!(!view(&cluster, "b3", BrokerFailure::Crash).is_safe());
+    let anonymous = cluster.anonymous().to_text().unwrap();
+    assert!(!anonymous.contains("payroll"), "{anonymous}");
 }
 
 #[test]

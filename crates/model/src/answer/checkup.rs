@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::risk::NoOffsetsTopic;
+use super::risk::{HiddenPartitions, NoOffsetsTopic};
 use crate::basics::ids::BrokerId;
 use crate::basics::time::{Millis, OptionalMillis};
 use crate::failover::fast_failover::{FastFailover, KafkaRelease, NoFastFailover};
@@ -36,6 +36,8 @@ pub struct Checkup {
     /// single replica.
     pub lacks_other_replicas: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
+    #[serde(default)]
+    pub hidden_partitions: Option<HiddenPartitions>,
     /// The brokers that Kafka lists as running, but that do not answer at their advertised address,
     /// with that address. Only `tanist doctor` tries this, because a node sees it all the time.
     pub unreachable: BTreeMap<BrokerId, String>,
@@ -205,7 +207,8 @@ impl Ability {
 impl Checkup {
     /// Returns whether the user lacks a right that failovers need.
     pub fn lacks_rights(&self) -> bool {
-        self.missing_rights().any(|ability| !ability.is_optional())
+        self.hidden_partitions.is_some()
+            || self.missing_rights().any(|ability| !ability.is_optional())
     }
 
     pub fn missing_rights(&self) -> impl Iterator<Item = Ability> {

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::impact::TopicCounts;
-use super::risk::FailureForecast;
+use super::risk::{FailureForecast, HiddenPartitions};
 use crate::basics::ids::{BrokerId, IncidentId, NodeId, Rack, RecordIndex, TopicId};
 use crate::basics::time::{Millis, OptionalMillis};
 use crate::failover::decision::Inaction;
@@ -91,6 +91,8 @@ pub enum UnknownFact {
     Controllers,
     /// The racks of these brokers, and so whether they fail with a rack.
     Racks(BTreeSet<BrokerId>),
+    /// What happens to these partitions, of which a failed broker has replicas.
+    HiddenPartitions(HiddenPartitions),
 }
 
 /// Whether Kafka can still elect leaders after a failure.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::impact::{Impact, TopicCounts};
 use super::replication::Lag;
+use super::risk::HiddenPartitions;
 use crate::basics::ids::{BrokerId, ChangeId, ControllerId, IncidentId};
 use crate::basics::time::OptionalMillis;
 use crate::failover::plan::PlanDigest;
@@ -54,6 +55,8 @@ pub enum RestartObjection {
     NoMajority,
     /// Tanist does not know `min.insync.replicas` of these topics.
     UnknownMinIsr { topics: BTreeSet<String> },
+    /// The broker has replicas of these, so it is not known whether they would stop.
+    HiddenPartitions(HiddenPartitions),
     /// These partitions would lose their last in-sync replica.
     Offline { partitions: NamedPartitions },
     /// These partitions would refuse acks=all writes.

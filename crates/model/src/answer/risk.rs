@@ -10,7 +10,7 @@ use super::impact::{Impact, TopicCounts};
 use crate::basics::ids::{BrokerId, ControllerId, Rack};
 use crate::basics::time::Millis;
 use crate::failover::observation::{ProbeError, ProbeKind};
-use crate::kafka::topology::OFFSETS_TOPIC;
+use crate::kafka::topology::{NamedPartitions, OFFSETS_TOPIC};
 use crate::operator::query::FailureTarget;
 
 /// What would hurt next.
@@ -51,6 +51,8 @@ pub enum Risk {
         broker: BrokerId,
         path: String,
     },
+    /// Any of the following risks may exist in them without being found.
+    HiddenPartitions(HiddenPartitions),
     /// A certificate of this node, or of the broker or controller with this address.
     CertificateExpires {
         certificate: String,
@@ -166,6 +168,36 @@ impl NoOffsetsTopic {
     }
 }
 
+/// Partitions that an ACL hides from Tanist. Kafka leaves them out of its metadata without an
+/// error, but the log directories of the brokers name them.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct HiddenPartitions {
+    pub topics: TopicCounts,
+    /// The brokers that have replicas of them.
+    pub brokers: BTreeSet<BrokerId>,
+}
+
+impl HiddenPartitions {
+    /// Sums up hidden replicas, each given as its broker, its topic and the numbers of its
+    /// partitions. Returns `None` if there are none.
+    pub fn sum<'a>(
+        replicas: impl Iterator<Item = (BrokerId, &'a String, &'a BTreeSet<i32>)>,
+    ) -> Option<Self> {
+        let mut partitions = NamedPartitions::new();
+        let mut brokers = BTreeSet::new();
+        for (broker, topic, numbers) in replicas {
+            partitions.entry(topic.clone()).or_default().extend(numbers);
+            brokers.insert(broker);
+        }
+
+        let topics = partitions
+            .into_iter()
+            .map(|(topic, numbers)| (topic, u32::try_from(numbers.len()).unwrap_or(u32::MAX)))
+            .collect();
+        (!brokers.is_empty()).then_some(Self { topics, brokers })
+    }
+}
+
 /// How the leaders can be spread evenly.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
@@ -200,6 +232,7 @@ impl Risk {
             Self::NoOffsetsTopic(_)
             | Self::ControllerMajority { .. }
             | Self::LogDirOffline { .. }
+            | Self::HiddenPartitions(_)
             | Self::CertificateExpires { .. }
             | Self::AtMinIsr { .. }
             | Self::VolumeFull { .. }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangeSummary;
 use super::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
-use super::risk::UnavailableProbe;
+use super::risk::{HiddenPartitions, UnavailableProbe};
 use crate::audit::record::NodeVersion;
 use crate::basics::ids::{
     BrokerId, ClusterId, ControllerId, Digest, IncidentId, NodeId, Person, Rack, RecordIndex, Term,
@@ -90,6 +90,9 @@ pub struct StatusView {
     pub missing: BTreeSet<MissingData>,
     /// Probes that have no result on this node.
     pub unavailable_probes: BTreeSet<UnavailableProbe>,
+    /// Nothing else in this answer covers them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hidden_partitions: Option<HiddenPartitions>,
     /// Problems of this node and how to fix them, as complete sentences.
     pub problems: Vec<String>,
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::plan::ChangedSince;
 use super::recovery::Unrecovered;
 use super::request::{ChangeRequest, TopicOwner};
+use crate::answer::risk::HiddenPartitions;
 use crate::basics::ids::{BrokerId, ChangeId};
 use crate::basics::input::TopicName;
 use crate::kafka::topology::NamedPartitions;
@@ -155,6 +156,8 @@ pub enum ChangeRefusal {
         /// The brokers that are down and that Kafka waits for.
         awaited: BTreeSet<BrokerId>,
     },
+    /// A drain cannot empty its broker, which has replicas of these partitions.
+    HiddenPartitions(HiddenPartitions),
     /// Kafka could not end the move of these partitions until this broker returns, because it has a
     /// replica of them. `nearest` replaces its replicas. It is `None` if that would wait in turn
     /// for the broker that the request drains.

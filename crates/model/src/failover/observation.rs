@@ -17,7 +17,7 @@ use crate::basics::time::{Millis, OptionalMillis, Timestamp};
 use crate::change::recovery::SurvivingCopy;
 use crate::kafka::login::LoginFailure;
 use crate::kafka::lost_records::{EpochEndsReading, EpochQuery};
-use crate::kafka::topology::{OngoingReassignment, Topology};
+use crate::kafka::topology::{NamedPartitions, OngoingReassignment, Topology};
 
 /// Time between two pings of a broker.
 pub const PING_INTERVAL: Duration = Duration::from_millis(250);
@@ -425,6 +425,8 @@ pub struct LogDirsReading {
     /// The position in `dirs` of the directory with each replica. Empty if the broker has only one
     /// directory.
     pub replica_dirs: BTreeMap<PartitionId, usize>,
+    /// The replicas of topics that Tanist's user may not describe.
+    pub hidden: NamedPartitions,
 }
 
 /// A log directory and the volume that it is on.

@@ -31,8 +31,9 @@ pub use partitions::{
 pub use tanist::{
     audit_copies_differ, audit_log_rebuilt, audit_records_lost, broken_certificate_files,
     certificate_expired, certificate_expires, changes_denied, controller_unreachable,
-    duplicate_node, empty_nodes_wait, faulted_node, login_failed, missing_readings, no_majority,
-    nodes_abstain, nothing_recorded, paused_for_long, silent_node, slow_commits, two_trios,
+    duplicate_node, empty_nodes_wait, faulted_node, hidden_partitions, login_failed,
+    missing_readings, no_majority, nodes_abstain, nothing_recorded, paused_for_long, silent_node,
+    slow_commits, two_trios,
 };
 
 pub(super) use listing::{alert_line, alert_text, level_name};

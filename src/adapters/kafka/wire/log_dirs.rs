@@ -11,7 +11,8 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
+use super::{Answer, Api, Connection, ResponseError, TopicFilter, TopicPartition, WireError};
+use tanist_model::kafka::topology::NamedPartitions;
 
 /// One directory of a broker's `log.dirs`, with the replicas in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,46 @@ impl Connection {
     pub async fn log_dirs(&self, within: Duration) -> Result<Answer<Vec<LogDir>>, WireError> {
         self.call(Api::DescribeLogDirs, &EveryTopic, decode, within)
             .await
+    }
+
+    /// Returns those of the partitions whose topics this user may not describe.
+    ///
+    /// A list of all topics leaves them out silently, as it does with a topic that was just created
+    /// or deleted. Only a request with their names tells the two apart.
+    pub async fn hidden_among(
+        &self,
+        mut partitions: NamedPartitions,
+        within: Duration,
+    ) -> Result<NamedPartitions, WireError> {
+        if partitions.is_empty() {
+            return Ok(partitions);
+        }
+
+        let names: Vec<String> = partitions.keys().cloned().collect();
+        let answer = self.topology(TopicFilter::Named(&names), within).await?;
+        let denied = answer
+            .body
+            .topics
+            .iter()
+            .filter(|topic| topic.error == Some(ResponseError::TopicAuthorizationFailed));
+        Ok(denied
+            .filter_map(|topic| partitions.remove_entry(&topic.name))
+            .collect())
+    }
+}
+
+impl LogDir {
+    /// Returns the partitions that have a replica in one of these directories.
+    pub fn partitions_in(dirs: &[Self]) -> NamedPartitions {
+        let mut partitions = NamedPartitions::new();
+        for replica in dirs.iter().flat_map(|dir| &dir.replicas) {
+            let TopicPartition { topic, partition } = &replica.partition;
+            partitions
+                .entry(topic.clone())
+                .or_default()
+                .insert(*partition);
+        }
+        partitions
     }
 }
 

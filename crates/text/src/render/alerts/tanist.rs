@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::observation::{COMMIT_TIME_MAX, ProbeKind};
 
 use super::AlertText;
+use crate::render::answer::risks::{cannot_see, grant_describe};
 use crate::render::formatting::{duration_text, join_and};
 use crate::render::kafka::probe_errors::probe_subject;
 use crate::{Text, actions, text};
@@ -192,6 +194,17 @@ pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
                 "Give their Kafka user Alter on the cluster. This prints the command: {}",
                 actions::command("tanist doctor --acls --config FILE")
             ),
+        ],
+    )
+}
+
+/// Describes partitions that an ACL hides from Tanist.
+pub fn hidden_partitions(hidden: &HiddenPartitions) -> AlertText {
+    AlertText::new(
+        cannot_see(hidden),
+        vec![
+            "If one of these brokers fails, only Kafka moves their leadership.".into(),
+            grant_describe(),
         ],
     )
 }

@@ -50,11 +50,15 @@ pub fn checkup(view: &CheckupView, style: Style) -> Text {
         text.push(&text!("\n{}", wrap(&problem, style)));
     }
 
-    if let Some(problem) = checkup.no_offsets_topic {
-        text.push(&text!(
-            "\n{}",
-            wrap(&risk_text(&Risk::NoOffsetsTopic(problem)), style)
-        ));
+    let risks = [
+        checkup
+            .hidden_partitions
+            .clone()
+            .map(Risk::HiddenPartitions),
+        checkup.no_offsets_topic.map(Risk::NoOffsetsTopic),
+    ];
+    for risk in risks.iter().flatten() {
+        text.push(&text!("\n{}", wrap(&risk_text(risk), style)));
     }
 
     text.push("\nIf a broker fails, running producers with default timeouts wait\n");
@@ -97,6 +101,7 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
         checkup.access.get(&Ability::MoveLeadership),
     ) {
         _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",
+        _ if checkup.hidden_partitions.is_some() => "Tanist can watch only a part of this cluster",
         _ if checkup.lacks_other_replicas => {
             "Tanist can watch this cluster, but a failover cannot help: no other broker can lead"
         }

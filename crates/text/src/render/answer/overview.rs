@@ -1,7 +1,7 @@
 //! The first lines of the web page: does the cluster work, what happened, what did Tanist do, what
 //! should the reader do?
 
-use super::risks::{stopped_text, targets_text};
+use super::risks::{cannot_see, stopped_text, targets_text};
 use tanist_model::answer::impact::{Availability, Impact};
 use tanist_model::answer::risk::FailureForecast;
 use tanist_model::answer::status::{IncidentState, IncidentView, Quorum, StatusView};
@@ -21,6 +21,8 @@ use crate::render::formatting::{
 };
 use crate::render::sentences;
 use crate::{Text, text};
+
+const NOT_ALL_KNOWN: &str = "So it does not know whether all partitions are served.";
 
 /// How urgent the first line is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -195,6 +197,11 @@ fn verdict(
         );
     }
 
+    if let Some(hidden) = &view.hidden_partitions {
+        let headline = format!("{}.", cannot_see(hidden));
+        return (Urgency::Unknown, headline, NOT_ALL_KNOWN.to_owned());
+    }
+
     match partition_count {
         // A user without rights sees an empty cluster, too.
         Some(0) if super::status::has_current_metadata(view) => (
@@ -206,8 +213,7 @@ fn verdict(
             let unchecked = super::status::unchecked_leaders(view);
             if !unchecked.is_empty() {
                 let headline = format!("Tanist cannot check {}.", join_and(unchecked));
-                let more = "So it does not know whether all partitions are served.";
-                return (Urgency::Unknown, headline, more.to_owned());
+                return (Urgency::Unknown, headline, NOT_ALL_KNOWN.to_owned());
             }
 
             if let Some(verdict) = waiting_clients(view) {

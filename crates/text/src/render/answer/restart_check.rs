@@ -8,7 +8,7 @@ use tanist_model::kafka::topology::NamedPartitions;
 
 use super::impact::impact_without_time;
 use super::replication::lag_text;
-use super::risks::{partitions, refuse};
+use super::risks::{cannot_see, grant_describe, partitions, refuse};
 use crate::render::Style;
 use crate::render::formatting::{
     as_sentence, count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap,
@@ -107,6 +107,11 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
                 actions::status()
             )
         }
+        RestartObjection::HiddenPartitions(hidden) => text!(
+            "it is not known whether topics would stop: {}. {}",
+            cannot_see(hidden),
+            grant_describe()
+        ),
         RestartObjection::Offline { partitions } => {
             text!(
                 "{} would have no leader: {}",

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tanist_model::answer::impact::TopicCounts;
-use tanist_model::answer::risk::{FailureForecast, LeaderRemedy, NoOffsetsTopic, Risk, RisksView};
+use tanist_model::answer::risk::{
+    FailureForecast, HiddenPartitions, LeaderRemedy, NoOffsetsTopic, Risk, RisksView,
+};
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::operator::dry_run::WhatIf;
@@ -96,6 +98,15 @@ fn problem(risk: &Risk) -> String {
              {replicas}, but the cluster has only {}.",
             NoOffsetsTopic::SETTING,
             count_text(*brokers, "broker")
+        ),
+        Risk::HiddenPartitions(hidden) => format!(
+            "{}. So it is not known what stops if {} fails.",
+            cannot_see(hidden),
+            if hidden.brokers.len() == 1 {
+                "that broker"
+            } else {
+                "one of these brokers"
+            }
         ),
         Risk::ControllerMajority { voters, silent } => {
             let now = match silent.as_slice() {
@@ -369,6 +380,7 @@ fn remedy(risk: &Risk) -> Text {
                 add
             )
         }
+        Risk::HiddenPartitions(_) => grant_describe(),
         Risk::NoRack { .. } => {
             "Set broker.rack on each broker that lacks it, and restart that broker.".into()
         }
@@ -423,6 +435,28 @@ fn remedy(risk: &Risk) -> Text {
             text!("Spread the leaders: {}", actions::balance_leaders())
         }
     }
+}
+
+/// Says which partitions an ACL hides, and where they are. The sentence has no full stop.
+pub(crate) fn cannot_see(hidden: &HiddenPartitions) -> String {
+    format!(
+        "Tanist cannot see {} on {}, because its Kafka user lacks Describe on {}",
+        partitions(&hidden.topics),
+        join_and(&hidden.brokers),
+        if hidden.topics.len() == 1 {
+            "that topic"
+        } else {
+            "these topics"
+        }
+    )
+}
+
+/// Says how hidden partitions become visible. An ACL that denies wins over all that allow.
+pub(crate) fn grant_describe() -> Text {
+    text!(
+        "Grant the right, and remove any ACL that denies it. This prints the command: {}",
+        actions::command("tanist doctor --acls --config FILE")
+    )
 }
 
 /// Returns the command after which Kafka only compacts a topic.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use comfy_table::{Cell, Color};
 
 use tanist_model::answer::impact::{Availability, Impact, PartitionsAtRisk};
+use tanist_model::answer::risk::Risk;
 use tanist_model::answer::status::{
     BrokerView, FailbackDelay, FailbackView, FailoverObstacle, IncidentState, IncidentView,
     NodeView, ObservationView, PauseView, Quorum, StatusView,
@@ -27,6 +28,7 @@ use tanist_model::settings::people::PersonSetting;
 
 use super::impact::impact_lines;
 use super::replication::age_warning;
+use super::risks::risk_text;
 use crate::render::alerts::{LOST_RECORDS, alert_line};
 use crate::render::change::demotions::demotion_lines;
 use crate::render::change::restart::open_restart;
@@ -50,6 +52,9 @@ pub(crate) fn status(view: &StatusView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text += &wrap(&summary(view), style);
     text.extend(at_risk(view.at_risk).map(|line| wrap(&line, style)));
+    if let Some(hidden) = &view.hidden_partitions {
+        text += &wrap(&risk_text(&Risk::HiddenPartitions(hidden.clone())), style);
+    }
     text.extend(cannot_act(view).iter().map(|line| wrap(line, style)));
     let plans = view.plans.iter().map(|plan| {
         let digest = plan.digest.short();
@@ -173,7 +178,7 @@ fn summary(view: &StatusView) -> String {
             "it is unknown whether clients can use the partitions of {}; ",
             join_and(unchecked)
         ),
-        _ if has_page => String::new(),
+        _ if has_page || view.hidden_partitions.is_some() => String::new(),
         _ if !hung.is_empty() => {
             format!(
                 "all partitions work, but clients that were connected to {} may still wait for \

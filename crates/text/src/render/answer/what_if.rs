@@ -480,6 +480,7 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
              the right DescribeConfigs, and up to 30 s for a new topic."
                 .to_text()
         }
+        UnknownFact::HiddenPartitions(hidden) => risk_text(&Risk::HiddenPartitions(hidden.clone())),
         UnknownFact::Racks(brokers) => risk_text(&Risk::NoRack {
             brokers: brokers.clone(),
         }),

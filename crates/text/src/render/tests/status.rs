@@ -181,6 +181,7 @@ fn status_says_if_leaders_and_isrs_are_old() {
         partitions_age: Duration::from_secs(25),
         missing: BTreeSet::new(),
         unavailable_probes: BTreeSet::new(),
+        hidden_partitions: None,
         ..status()
     };
 

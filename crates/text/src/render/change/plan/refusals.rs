@@ -9,6 +9,7 @@ use tanist_model::kafka::topology::NamedPartitions;
 use tanist_model::operator::query::PartitionProblem;
 
 use super::warnings::changed_since;
+use crate::render::answer::risks::{cannot_see, grant_describe};
 use crate::render::change::recovery::{other_replica_elected, unrecovered_lines};
 use crate::render::formatting::{count_text, escape, join_commas, named_partitions, similar_text};
 use crate::{Text, actions, text};
@@ -294,6 +295,11 @@ fn reason(refusal: &ChangeRefusal) -> Text {
              copy {} from. {}",
             named_partitions(partitions),
             crate::render::sentences::start_or_recover(awaited, &BTreeSet::new())
+        ),
+        ChangeRefusal::HiddenPartitions(hidden) => text!(
+            "The broker is not empty, so do not switch it off. {}. {}",
+            cannot_see(hidden),
+            grant_describe()
         ),
         ChangeRefusal::Unhealthy { partitions } => text!(
             "{} cannot change now, because replicas are missing or Kafka is moving them. Try \
