@@ -560,6 +560,7 @@ impl State {
 
         note_outcome(&mut record.repair, plan, outcome);
 
+        let mut has_failed = is_attempt(plan, outcome);
         let mut sent = BTreeSet::new();
         for step in &plan.steps {
             let Some(result) = outcome
@@ -585,6 +586,10 @@ impl State {
                     sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
                     outage.has_unanswered_failover |= result.status == StepStatus::Unanswered;
                     if let StepStatus::Done { applied, .. } = &result.status {
+                        // The broker had returned to these ISRs, so the removals do not help.
+                        has_failed |= applied
+                            .iter()
+                            .any(|id| outage.removed_from_isr.contains(&id));
                         outage.removed_from_isr = outage
                             .removed_from_isr
                             .iter()
@@ -596,7 +601,7 @@ impl State {
             }
         }
 
-        if is_attempt(plan, outcome) {
+        if has_failed {
             outage.attempts = outage.attempts.saturating_add(1);
         }
 
