@@ -20,6 +20,7 @@ use self::remove::{Removal, Removals};
 use self::restore::restore;
 pub use self::restore::{is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
+use super::detect::BrokerHealth;
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
@@ -174,6 +175,10 @@ fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPla
         removal.choices.iter().any(|choice| choice.chosen.is_some())
     };
     if needs_leaders {
+        // After a new failure, the snapshot still has the outage before it.
+        if BrokerHealth::judge(finding.broker, draft.snapshot, draft.policy).has_failed_again {
+            return Ok(removal);
+        }
         return draft.remove_from_isr(&outage.removed_from_isr);
     }
 
