@@ -21,7 +21,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Readings, WaitingPartition};
-use tanist_failover::timing::{COPIED_WITHIN, PROOF_AWAITED_FOR, RECOVERS_WITHIN, SETTLES_WITHIN};
+use tanist_failover::timing::{
+    COPIED_WITHIN, PERSISTENT_AFTER, PROOF_AWAITED_FOR, RECOVERS_WITHIN, SETTLES_WITHIN,
+};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::StuckRemedy;
@@ -532,9 +534,14 @@ impl Readings {
                 .filter(|(_, wait)| wait.is_known && self.copy_table.has_copied(pair, wait.since))
                 .filter_map(|(id, _)| Some(self.log_end(id, pair.follower)?.1))
                 .max();
-            if let Some(read_at) = read_at {
-                self.copy_table.resumed_at.insert(pair.leader, read_at);
-                self.copy_table.resumed_at.insert(pair.follower, read_at);
+            let Some(read_at) = read_at else { continue };
+
+            // Connections that stall and resume in turn must not excuse a broker for ever.
+            for broker in [pair.leader, pair.follower] {
+                let resumed_at = self.copy_table.resumed_at.entry(broker).or_insert(read_at);
+                if read_at.since(*resumed_at) >= PERSISTENT_AFTER {
+                    *resumed_at = read_at;
+                }
             }
         }
     }
