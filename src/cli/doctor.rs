@@ -230,12 +230,8 @@ async fn hidden_partitions(
         Some((*broker, hidden))
     });
 
-    let answers = join_all(answers).await;
-    HiddenPartitions::sum(answers.iter().flatten().flat_map(|(broker, hidden)| {
-        hidden
-            .iter()
-            .map(|(topic, numbers)| (*broker, topic, numbers))
-    }))
+    let hidden: BTreeMap<_, _> = join_all(answers).await.into_iter().flatten().collect();
+    HiddenPartitions::sum(&hidden)
 }
 
 /// Asks each broker for its timeouts, because a broker knows only its own settings file.

@@ -202,6 +202,11 @@ impl<'a> DryRun<'a> {
                 failed: target.clone(),
                 offline: total_partitions(&view.expected().offline),
                 under_min_isr: total_partitions(&view.expected().under_min_isr),
+                has_hidden_partitions: view
+                    .basis
+                    .unknown
+                    .iter()
+                    .any(|fact| matches!(fact, UnknownFact::HiddenPartitions(_))),
                 leaders: view.leaders_lost(),
                 applications: view.applications,
                 outage: view.outage,

@@ -110,6 +110,10 @@ fn hidden_topic_is_a_risk_until_the_metadata_shows_it() {
     }
     note(&mut monitor, START, Fact::Topology(granted));
     assert_eq!(risks(&monitor, START, 3).risks, []);
+
+    // The topic is deleted before the log directories are read again.
+    note_topology(&mut monitor, START, &cluster);
+    assert_eq!(risks(&monitor, START, 3).risks, []);
 }
 
 #[test]

@@ -40,7 +40,7 @@ use tanist_model::kafka::lost_records::{LeaderEpochEnd, LostRecords};
 use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
 use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
-use tanist_model::kafka::topology::{OngoingReassignment, Topology};
+use tanist_model::kafka::topology::{NamedPartitions, OngoingReassignment, Topology};
 
 pub use self::answer_times::AnswerTimes;
 pub(super) use self::copying::GrayEvidence;
@@ -80,6 +80,9 @@ pub struct Readings {
     pub lost_records: BTreeMap<PartitionId, LostRecords>,
     /// Shared, so that copying the readings costs little.
     pub log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
+    /// The replicas that an ACL hides. Those of a broker that is down stay until the metadata shows
+    /// their topic, also if it no longer lists the broker.
+    hidden: BTreeMap<BrokerId, NamedPartitions>,
     pub daily_traffic: Arc<DailyTraffic>,
     /// With the time of the request.
     pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
@@ -230,34 +233,12 @@ impl Readings {
 
     /// Returns the partitions that an ACL hides from this node.
     pub fn hidden_partitions(&self) -> Option<HiddenPartitions> {
-        self.hidden_partitions_of(self.topology()?.brokers.keys().copied())
+        HiddenPartitions::sum(&self.hidden)
     }
 
     /// Returns the hidden partitions of which this broker has a replica.
     pub fn hidden_partitions_on(&self, broker: BrokerId) -> Option<HiddenPartitions> {
-        self.hidden_partitions_of([broker].into_iter())
-    }
-
-    fn hidden_partitions_of(
-        &self,
-        brokers: impl Iterator<Item = BrokerId>,
-    ) -> Option<HiddenPartitions> {
-        let mut replicas = Vec::new();
-        for broker in brokers {
-            let hidden = self.log_dirs.get(&broker).map(|dirs| dirs.hidden());
-            for (topic, numbers) in hidden.into_iter().flatten() {
-                replicas.push((broker, topic, numbers));
-            }
-        }
-        if replicas.is_empty() {
-            return None;
-        }
-
-        // The last reading of a broker that is down can be from before the right was granted.
-        let topics = self.topology()?.topics.values();
-        let visible: BTreeSet<&String> = topics.map(|topic| &topic.name).collect();
-        replicas.retain(|(_, topic, _)| !visible.contains(topic));
-        HiddenPartitions::sum(replicas.into_iter())
+        HiddenPartitions::sum(self.hidden.get_key_value(&broker))
     }
 
     /// Stores an observation about the cluster. Ignores observations about connections.
@@ -364,6 +345,12 @@ impl Readings {
             }
             _ => Arc::new(broker_loads(&topology)),
         };
+
+        for hidden in self.hidden.values_mut().filter(|hidden| !hidden.is_empty()) {
+            for topic in topology.topics.values() {
+                hidden.remove(&topic.name);
+            }
+        }
 
         self.note_elections(&topology);
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
@@ -694,6 +681,7 @@ impl Readings {
             );
         }
 
+        self.hidden.insert(reading.broker, reading.hidden.clone());
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
         self.note_peak_traffic(reading.sent_at);
     }

@@ -273,7 +273,15 @@ fn losses(view: Option<&RisksView>, status: &StatusView) -> Markup {
     let Some(view) = view else { return html! {} };
     html! {
         header { div { h2 { "What stops if one broker or rack fails now" } } }
-        @if view.failures.is_empty() && cluster::lacks_racks(status) {
+        @if let Some(hidden) = &status.hidden_partitions {
+            p {
+                "This is not known for " (render::formatting::join_and(&hidden.brokers))
+                ", because an ACL hides partitions there from Tanist."
+            }
+        }
+        @if view.failures.is_empty() && status.hidden_partitions.is_some() {
+            p { "Nothing that Tanist can see stops if one broker fails." }
+        } @else if view.failures.is_empty() && cluster::lacks_racks(status) {
             p {
                 "Nothing stops if one broker fails. For a rack, this is not known, because not all \
                  brokers have one."

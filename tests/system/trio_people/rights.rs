@@ -167,12 +167,12 @@ fn topic_that_an_acl_hides_is_said_to_be_unknown() {
 
         let says =
             async |command, parts: &[&str]| await_output(&nodes, leader, command, parts).await;
-        says("status", &[HIDDEN]).await;
-        says("alerts", &["hidden-topics", HIDDEN]).await;
+        says("status", &["ticket since", HIDDEN]).await;
         assert_eq!(says("doctor", &[HIDDEN]).await, 1);
         for command in ["risks", "whatif", "whatif b3", "restart-check b3"] {
             assert_eq!(says(command, &["not known", HIDDEN]).await, 1, "{command}");
         }
+        says("whatif", &["b3 0 or more"]).await;
         assert_eq!(says("restart-check b1", &["yes"]).await, 0);
 
         // The drain moves what Tanist can see, but does not call the broker empty.

@@ -214,6 +214,9 @@ pub struct SingleFailure {
     pub offline: u32,
     /// How many others refuse writes with `acks=all`.
     pub under_min_isr: u32,
+    /// Whether both numbers leave out partitions that an ACL hides.
+    #[serde(default)]
+    pub has_hidden_partitions: bool,
     /// How many partitions the failed brokers lead.
     pub leaders: u32,
     pub applications: Option<ApplicationWait>,

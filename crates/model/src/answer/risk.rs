@@ -178,16 +178,17 @@ pub struct HiddenPartitions {
 }
 
 impl HiddenPartitions {
-    /// Sums up hidden replicas, each given as its broker, its topic and the numbers of its
-    /// partitions. Returns `None` if there are none.
+    /// Sums up the hidden replicas of these brokers. Returns `None` if there are none.
     pub fn sum<'a>(
-        replicas: impl Iterator<Item = (BrokerId, &'a String, &'a BTreeSet<i32>)>,
+        replicas: impl IntoIterator<Item = (&'a BrokerId, &'a NamedPartitions)>,
     ) -> Option<Self> {
         let mut partitions = NamedPartitions::new();
         let mut brokers = BTreeSet::new();
-        for (broker, topic, numbers) in replicas {
-            partitions.entry(topic.clone()).or_default().extend(numbers);
-            brokers.insert(broker);
+        for (broker, hidden) in replicas {
+            for (topic, numbers) in hidden {
+                partitions.entry(topic.clone()).or_default().extend(numbers);
+                brokers.insert(*broker);
+            }
         }
 
         let topics = partitions

@@ -10,7 +10,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LogDirState, LogDirsReading};
 use tanist_model::kafka::per_replica::BrokerValues;
-use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topology};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// The newest reading of one broker's log directories, with the growth since the reading before.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,11 +148,6 @@ impl BrokerLogDirs {
         self.certain_replicas
             .as_ref()
             .map(|replicas| &replicas.certain)
-    }
-
-    /// See [`LogDirsReading::hidden`].
-    pub(super) fn hidden(&self) -> &NamedPartitions {
-        &self.reading.hidden
     }
 
     /// Returns how full the volumes are. `None` if the broker does not report them.

@@ -784,10 +784,16 @@ pub fn failure_row(failure: &SingleFailure) -> [String; 7] {
         Some(ActionSummary::DoesNotAct(_)) | None => "has no plan",
     };
 
+    let or_more = if failure.has_hidden_partitions {
+        " or more"
+    } else {
+        ""
+    };
+
     [
         escape(&failure.failed.name()),
-        failure.offline.to_string(),
-        failure.under_min_isr.to_string(),
+        format!("{}{or_more}", failure.offline),
+        format!("{}{or_more}", failure.under_min_isr),
         failure.leaders.to_string(),
         wait(|times| times.kafka_alone),
         wait(|times| times.with_tanist),
