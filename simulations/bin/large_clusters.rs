@@ -39,6 +39,7 @@ const WATCH_SECONDS: u32 = 120;
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
+type Condition = fn(&World) -> bool;
 
 /// What was measured, and the result.
 type Figure = (String, String);
@@ -119,7 +120,7 @@ impl Simulation {
         let killed_at = self.world()?.now();
         self.play("kill b1")?;
 
-        let events: [(&str, fn(&World) -> bool); 3] = [
+        let events: [(&str, Condition); 3] = [
             ("Tanist sends its first request", |world| {
                 world.statistics().change_requests > 0
             }),

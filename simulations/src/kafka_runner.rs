@@ -266,10 +266,9 @@ impl KafkaRunner {
         };
 
         // The task may not need the answer any more.
-        let _ = self
-            .waiting
-            .remove(&call)
-            .map(|waiting| waiting.done.send(Ok(answered)));
+        if let Some(waiting) = self.waiting.remove(&call) {
+            let _ = waiting.done.send(Ok(answered));
+        }
         self.run(context);
     }
 
