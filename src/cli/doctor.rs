@@ -26,10 +26,10 @@ use crate::node::language_model::language_model;
 use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_model::answer::checkup::{Checkup, CheckupSettings, ModeSource};
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::acl::{AclResource, ResourceType};
+use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_model::kafka::timeouts::{self, BrokerTimeout};
 use tanist_text::render;
 

@@ -1,6 +1,7 @@
 //! A Kafka cluster: its topology, logins, ACLs, throttles and timeouts.
 
 pub mod acl;
+pub mod hidden;
 pub mod login;
 pub mod lost_records;
 pub mod per_partition;

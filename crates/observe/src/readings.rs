@@ -23,7 +23,7 @@ use self::copying::CopyTable;
 use self::lost_records::Acknowledged;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::answer::advice::KafkaTimeout;
-use tanist_model::answer::risk::{HiddenPartitions, NoOffsetsTopic, UnavailableProbe};
+use tanist_model::answer::risk::{NoOffsetsTopic, UnavailableProbe};
 use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
@@ -36,6 +36,7 @@ use tanist_model::failover::observation::{
     ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope, TopicSettings, TopologyReading,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
+use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_model::kafka::lost_records::{LeaderEpochEnd, LostRecords};
 use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
 use tanist_model::kafka::throttle::THROTTLED_REPLICAS;

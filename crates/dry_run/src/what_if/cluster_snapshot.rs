@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::hosts::forwarding_timeout;
 use tanist_failover::policy::Policy;
-use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::audit::record::RECORD_VERSION;
 use tanist_model::basics::chain::sha256;
 use tanist_model::basics::ids::{ClusterId, ControllerId, Digest, Listener, Rack};
 use tanist_model::basics::time::Millis;
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::Readings;
 

@@ -7,11 +7,12 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::risk::{HiddenPartitions, NoOffsetsTopic};
+use super::risk::NoOffsetsTopic;
 use crate::basics::ids::BrokerId;
 use crate::basics::time::{Millis, OptionalMillis};
 use crate::failover::fast_failover::{FastFailover, KafkaRelease, NoFastFailover};
 use crate::failover::outlook::Outlook;
+use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::timeouts::BrokerTimeout;
 use crate::settings::mode::Mode;
 

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::impact::TopicCounts;
-use super::risk::{FailureForecast, HiddenPartitions};
+use super::risk::FailureForecast;
 use crate::basics::ids::{BrokerId, IncidentId, NodeId, Rack, RecordIndex, TopicId};
 use crate::basics::time::{Millis, OptionalMillis};
 use crate::failover::decision::Inaction;
@@ -18,6 +18,7 @@ use crate::failover::outlook::{BrokerFailure, Outage, Outlook};
 use crate::failover::plan::{Plan, PlanDigest};
 use crate::failover::review::Review;
 use crate::failover::ruling::GuardRuling;
+use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::topology::PartitionSet;
 use crate::operator::dry_run::Replay;
 use crate::operator::query::FailureTarget;

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::impact::{Impact, TopicCounts};
 use super::replication::Lag;
-use super::risk::HiddenPartitions;
 use crate::basics::ids::{BrokerId, ChangeId, ControllerId, IncidentId};
 use crate::basics::time::OptionalMillis;
 use crate::failover::plan::PlanDigest;
+use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::topology::NamedPartitions;
 
 /// The answer to `tanist restart-check`.

@@ -10,7 +10,8 @@ use super::impact::{Impact, TopicCounts};
 use crate::basics::ids::{BrokerId, ControllerId, Rack};
 use crate::basics::time::Millis;
 use crate::failover::observation::{ProbeError, ProbeKind};
-use crate::kafka::topology::{NamedPartitions, OFFSETS_TOPIC};
+use crate::kafka::hidden::HiddenPartitions;
+use crate::kafka::topology::OFFSETS_TOPIC;
 use crate::operator::query::FailureTarget;
 
 /// What would hurt next.
@@ -165,37 +166,6 @@ impl NoOffsetsTopic {
         let replicas = setting.parse().ok()?;
         (brokers < replicas && !topics.any(|name| name == OFFSETS_TOPIC))
             .then_some(Self { replicas, brokers })
-    }
-}
-
-/// Partitions that an ACL hides from Tanist. Kafka leaves them out of its metadata without an
-/// error, but the log directories of the brokers name them.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-pub struct HiddenPartitions {
-    pub topics: TopicCounts,
-    /// The brokers that have replicas of them.
-    pub brokers: BTreeSet<BrokerId>,
-}
-
-impl HiddenPartitions {
-    /// Sums up the hidden replicas of these brokers. Returns `None` if there are none.
-    pub fn sum<'a>(
-        replicas: impl IntoIterator<Item = (&'a BrokerId, &'a NamedPartitions)>,
-    ) -> Option<Self> {
-        let mut partitions = NamedPartitions::new();
-        let mut brokers = BTreeSet::new();
-        for (broker, hidden) in replicas {
-            for (topic, numbers) in hidden {
-                partitions.entry(topic.clone()).or_default().extend(numbers);
-                brokers.insert(*broker);
-            }
-        }
-
-        let topics = partitions
-            .into_iter()
-            .map(|(topic, numbers)| (topic, u32::try_from(numbers.len()).unwrap_or(u32::MAX)))
-            .collect();
-        (!brokers.is_empty()).then_some(Self { topics, brokers })
     }
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangeSummary;
 use super::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
-use super::risk::{HiddenPartitions, UnavailableProbe};
+use super::risk::UnavailableProbe;
 use crate::audit::record::NodeVersion;
 use crate::basics::ids::{
     BrokerId, ClusterId, ControllerId, Digest, IncidentId, NodeId, Person, Rack, RecordIndex, Term,
@@ -27,6 +27,7 @@ use crate::failover::plan::{Origin, Plan, PlanDigest};
 use crate::failover::review::Review;
 use crate::failover::ruling::GuardRuling;
 use crate::failover::snapshot::MissingData;
+use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::topology::BrokerState;
 use crate::operator::notification::Notification;
 use crate::settings::changeable::ChangedSettings;

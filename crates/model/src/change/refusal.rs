@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::plan::ChangedSince;
 use super::recovery::Unrecovered;
 use super::request::{ChangeRequest, TopicOwner};
-use crate::answer::risk::HiddenPartitions;
 use crate::basics::ids::{BrokerId, ChangeId};
 use crate::basics::input::TopicName;
+use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::topology::NamedPartitions;
 
 /// Brokers that run, but get no replicas.

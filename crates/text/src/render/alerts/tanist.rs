@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::answer::risk::HiddenPartitions;
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::observation::{COMMIT_TIME_MAX, ProbeKind};
+use tanist_model::kafka::hidden::HiddenPartitions;
 
 use super::AlertText;
 use crate::render::answer::risks::{cannot_see, grant_describe};

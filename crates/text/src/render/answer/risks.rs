@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tanist_model::answer::impact::TopicCounts;
-use tanist_model::answer::risk::{
-    FailureForecast, HiddenPartitions, LeaderRemedy, NoOffsetsTopic, Risk, RisksView,
-};
+use tanist_model::answer::risk::{FailureForecast, LeaderRemedy, NoOffsetsTopic, Risk, RisksView};
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::{FailureTarget, PartitionProblem};
 use tanist_model::settings::topic::{CLEANUP_POLICY, LOCAL_RETENTION_MS, MIN_ISR, RETENTION_MS};
