@@ -9,7 +9,7 @@ use tanist_kafka::read_cost::{self, ClusterSize};
 use tanist_model::basics::time::Timestamp;
 use tanist_sim::kafka::fault::Listener;
 use tanist_sim::kafka::protocol::Acks;
-use tanist_sim::scenario::{Command, Player, commands_of};
+use tanist_sim::scenario::{Command, CommandParser, Player, commands_of};
 use tanist_sim::world::World;
 
 const HUNDRED_BROKERS: &str = "\
@@ -53,8 +53,8 @@ fn main() -> Outcome<()> {
             }
         }
         Some("in-use") => {
-            let idle = Simulation::start(IDLE, false)?.measure()?;
             let in_use = Simulation::start(IN_USE, true)?.measure()?;
+            let idle = Simulation::start(IDLE, false)?.measure()?;
             println!("| measurement | idle | in use |\n| --- | ---: | ---: |");
             for ((what, idle), (_, in_use)) in std::iter::zip(idle, in_use) {
                 println!("| {what} | {idle} | {in_use} |");
@@ -74,18 +74,25 @@ fn main() -> Outcome<()> {
 
 struct Simulation {
     player: Player,
+    parser: CommandParser,
     has_passing_topics: bool,
     created_topics: u32,
 }
 
 impl Simulation {
     fn start(cluster: &str, has_passing_topics: bool) -> Outcome<Self> {
+        let commands = commands_of(cluster)?;
+        let [world @ Command::World(settings)] = commands.as_slice() else {
+            return Err("a cluster must consist of `world` and its topics".into());
+        };
+
         let mut simulation = Self {
             player: Player::default(),
+            parser: CommandParser::for_world(settings),
             has_passing_topics,
             created_topics: 0,
         };
-        simulation.play(cluster)?;
+        simulation.run_command(world)?;
         Ok(simulation)
     }
 
@@ -184,10 +191,9 @@ impl Simulation {
         Ok(())
     }
 
-    fn play(&mut self, text: &str) -> Outcome<()> {
-        commands_of(text)?
-            .iter()
-            .try_for_each(|command| self.run_command(command))
+    fn play(&mut self, line: &str) -> Outcome<()> {
+        let command = self.parser.read(1, line)?;
+        self.run_command(&command)
     }
 
     fn run_command(&mut self, command: &Command) -> Outcome<()> {
