@@ -37,6 +37,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(100);
 /// The rarest readings come once in this time.
 const WATCH_SECONDS: u32 = 120;
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(30);
+const STEADY_WRITES_WORK: &str = "all partitions with steady writes accept them";
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 type Condition = fn(&World) -> bool;
@@ -57,7 +58,10 @@ fn main() -> Outcome<()> {
             let idle = Simulation::start(IDLE, false)?.measure()?;
             println!("| measurement | idle | in use |\n| --- | ---: | ---: |");
             for ((what, idle), (_, in_use)) in std::iter::zip(idle, in_use) {
-                println!("| {what} | {idle} | {in_use} |");
+                // Neither cluster has such partitions.
+                if !what.ends_with(STEADY_WRITES_WORK) {
+                    println!("| {what} | {idle} | {in_use} |");
+                }
             }
 
             let estimate = read_cost::estimate(IN_USE_SIZE);
@@ -131,7 +135,7 @@ impl Simulation {
             ("Tanist sends its first request", |world| {
                 world.statistics().change_requests > 0
             }),
-            ("all partitions with steady writes accept them", |world| {
+            (STEADY_WRITES_WORK, |world| {
                 let truth = world.kafka().truth();
                 truth.partitions().all(|id| {
                     !truth.is_written(id) || truth.accepts_writes(id, Acks::All, Listener::Clients)
