@@ -32,6 +32,7 @@ use tanist_failover::detect::ClusterHealth;
 use tanist_failover::evaluate::evaluate_judged;
 use tanist_failover::timing::ROUND_INTERVAL;
 use tanist_failover::together::awaits_neighbour;
+use tanist_model::answer::incident::Takeovers;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::audit::cost::time_until_shown;
@@ -50,7 +51,6 @@ use tanist_model::kafka::lost_records::EpochEndsReading;
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
-use tanist_text::render::Takeovers;
 
 /// How long the leader does not decide after it made a plan, for each partition of the cluster.
 /// Planning takes 0.4 µs per partition, and after a failure in a large cluster, many reports arrive

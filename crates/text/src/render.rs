@@ -26,13 +26,12 @@ pub use answer::restart_check::restart_objections;
 pub use answer::risks::{largest_topics, listed_risk_text, risk_text, targets_text};
 pub use answer::{answer, answer_text, choice_label, model_turn, other_commands, role_source};
 pub use audit::cost::{kafka_alone_text, outage_text, write_outage_text, writes_text};
-pub use audit::first_answers::{FirstAnswers, PresentLeaders};
+pub use audit::first_answers::FirstAnswers;
 pub use audit::history::{missing_records, record_log_line, unknown_period};
 pub use audit::incident::{
     IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown,
     incident_story, record_texts, response_text, totals,
 };
-pub use audit::takeovers::Takeovers;
 pub use change::advice::advice_text;
 pub use change::demotions::demotion_text;
 pub use change::effect::effect_table;

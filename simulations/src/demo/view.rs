@@ -9,10 +9,11 @@ use crate::kafka::fault::{FaultTarget, Listener};
 use crate::kafka::protocol::Acks;
 use crate::world::World;
 use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::incident::PresentLeaders;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
-use tanist_text::render::{IncidentStory, PresentLeaders, incident_story};
+use tanist_text::render::{IncidentStory, incident_story};
 
 /// A copy of everything that the page shows, so that the simulation can go on meanwhile.
 #[derive(Debug, Clone)]

@@ -12,7 +12,9 @@ use super::parts::{self, Sign, broker_link, dot};
 use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
 use tanist_model::answer::audit::AuditEntry;
-use tanist_model::answer::incident::{IncidentReport, IncidentResponse, IncidentsView};
+use tanist_model::answer::incident::{
+    IncidentReport, IncidentResponse, IncidentsView, PresentLeaders,
+};
 use tanist_model::answer::replication::PartitionView;
 use tanist_model::answer::response::{NotFound, OperatorResponse};
 use tanist_model::answer::status::{IncidentView, StatusView};
@@ -26,8 +28,8 @@ use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::mode::Mode;
 use tanist_text::render::failover::choices::CANDIDATES_HEAD;
 use tanist_text::render::{
-    self, IncidentStory, PresentLeaders, Stage, WaitedFor, incident_markdown, incident_story,
-    kafka_alone_text, outage_text, response_text,
+    self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,
+    outage_text, response_text,
 };
 
 /// How far back the list of incidents goes.

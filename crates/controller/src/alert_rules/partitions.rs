@@ -16,13 +16,13 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::topology::{PartitionSet, Topology};
-use tanist_model::operator::notification::Notification;
+use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::forecast::topic_counts;
 use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
 use tanist_text::render::alerts::{
-    AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records,
-    lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
+    AffectedPartitions, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
+    no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 
 /// The key of the alert about partitions that do not work although no broker has an incident.

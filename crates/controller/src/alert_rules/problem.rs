@@ -8,12 +8,12 @@ use crate::event::PeerReport;
 use crate::state::{Incident, State};
 use tanist_failover::detect::ClusterHealth;
 use tanist_failover::policy::Policy;
+use tanist_model::answer::incident::Takeovers;
 use tanist_model::basics::ids::{IncidentId, NodeId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::readings::Readings;
-use tanist_text::render::Takeovers;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::render::answer::groups::GroupAlerts;
 

@@ -1,5 +1,11 @@
-//! Incidents in short: what failed, what Tanist did, and how long clients waited. All of it comes
-//! from the records.
+//! Incidents: what failed, what Tanist did, what was lost, and how long clients waited.
+//!
+//! [`summarize`] works all of that out from the records. Other code only words the result.
+
+mod leaders;
+mod response;
+mod summary;
+mod takeovers;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,19 +15,24 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::audit::AuditEntry;
-use crate::audit::cost::{Cost, CostMeter};
+use crate::audit::cost::Cost;
 use crate::audit::record::{Body, Record, Resolution};
 use crate::audit::write_outage::{Unseen, WriteStop};
-use crate::basics::ids::{BrokerId, ControllerId, IncidentId, Person};
+use crate::basics::ids::{BrokerId, IncidentId, Person};
 use crate::basics::input::Reason;
 use crate::basics::moment::Period;
-use crate::basics::time::{Millis, millis};
-use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use crate::basics::time::Millis;
+use crate::change::recovery::RecoveryLoss;
+use crate::failover::decision::Inaction;
 use crate::failover::finding_kind::FindingKind;
-use crate::failover::outcome::{JointFailover, Outcome, OutcomeStatus};
-use crate::failover::plan::{Origin, Plan};
+use crate::failover::outcome::OutcomeStatus;
+use crate::failover::plan::Origin;
 use crate::operator::notification::Notification;
 use crate::settings::alert_level::AlertLevel;
+
+pub use leaders::{FailedSuccessor, Leaders, PresentLeaders};
+pub use summary::{IncidentSummary, IndexedRecord, OngoingOutage, Wait, summarize};
+pub use takeovers::{AcksOneLoss, Takeovers};
 
 /// The incidents of a period, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -136,6 +147,7 @@ pub struct IncidentReport {
     pub end: Option<IncidentEnd>,
     pub partitions_led: u32,
     pub response: IncidentResponse,
+    pub losses: Losses,
     /// `None` if no writes depended on the broker.
     pub cost: Option<Cost>,
     /// The other brokers for which the same partitions have waited.
@@ -144,6 +156,30 @@ pub struct IncidentReport {
     pub unseen: BTreeSet<Unseen>,
     /// What people did, oldest first.
     pub interventions: Vec<Intervention>,
+}
+
+/// The records that an incident has lost so far, including its earlier failures.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Losses {
+    pub replacement: Replacement,
+    /// The recoveries of partitions that have a replica on the broker.
+    pub recovery: Option<RecoveryLoss>,
+    /// The title of an alert about lost records from that time. It can be about any partition.
+    pub alert: Option<String>,
+    pub acks_one: AcksOneLoss,
+}
+
+/// Whether other brokers lead in place of the failed one. Only that can lose records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Replacement {
+    /// The broker has failed only as a follower.
+    NotNeeded,
+    /// No record shows one.
+    NotSeen,
+    ByTanist,
+    /// The broker was seen without partitions to lead, but Tanist has elected nobody.
+    ByOthers,
 }
 
 /// What a person did about a plan of an incident.
@@ -190,127 +226,21 @@ pub enum IncidentResponse {
     Unfinished,
 }
 
-/// Returns the records of each failure of an incident, oldest first. A broker can fail again before
-/// its incident ends.
-pub fn failures_in<'a, 'b>(
-    records: &'a [&'b Record],
-) -> impl DoubleEndedIterator<Item = &'a [&'b Record]> {
-    records.chunk_by(|_, next| !matches!(next.body, Body::FailedAgain(_)))
-}
-
-impl IncidentReport {
-    /// Sums up each failure of an incident, newest first. `records` are those of the incident,
-    /// oldest first.
-    pub fn each_failure(records: &[&Record], session_timeout: Duration) -> Vec<Self> {
-        let mut next: Option<u64> = None;
-        let mut reports = Vec::new();
-        for failure in failures_in(records).rev() {
-            let Some(mut report) = Self::from_records(failure, session_timeout) else {
-                continue;
-            };
-            // The broker had recovered before it failed again.
-            let recovered = next.map(|wall_ms| IncidentEnd {
-                wall_ms,
-                resolution: Resolution::Recovered,
-            });
-            report.end = report.end.or(recovered);
-            if let (Some(cost), Some(_)) = (&mut report.cost, recovered)
-                && let WriteStop::Ongoing(time) = cost.writes
-            {
-                cost.writes = WriteStop::AtLeast(time);
-            }
-            next = Some(report.began_wall_ms);
-            reports.push(report);
-        }
-
-        reports
-    }
-
-    /// Sums up the records of one failure, oldest first. Returns `None` if they do not begin with a
-    /// failure.
-    ///
-    /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
-    pub fn from_records(records: &[&Record], session_timeout: Duration) -> Option<Self> {
-        let first = records.first()?;
-        let (Body::IncidentOpened(opened) | Body::FailedAgain(opened)) = &first.body else {
-            return None;
-        };
-
-        let mut meter = CostMeter::default();
-        for record in records {
-            meter.note(record);
-        }
-
-        // A failover must first wait for another controller, and no record shows for how long.
-        let mut cost = meter.cost(session_timeout);
-        if let Some(cost) = &mut cost
-            && was_active_controller(opened.broker, records)
-        {
-            cost.in_mode_auto = None;
-        }
-
-        let end = records.iter().rev().find_map(|record| match record.body {
-            Body::IncidentClosed { resolution } => Some(IncidentEnd {
-                wall_ms: record.wall_ms,
-                resolution,
-            }),
-            _ => None,
-        });
-
-        Some(Self {
-            id: first.incident?,
-            broker: opened.broker,
-            kind: meter.kind().unwrap_or(opened.kind),
-            began_wall_ms: first.wall_ms.saturating_sub(millis(opened.unreachable_for)),
-            end,
-            partitions_led: opened.leaders_to_replace(),
-            response: response(until_kafka_helped(records)),
-            cost,
-            other_brokers: &meter.brokers - &[opened.broker].into(),
-            unseen: meter.unseen,
-            interventions: interventions(records),
-        })
-    }
-}
-
-/// Returns the plans that were made because of a failure, each with its outcome if there is one.
-pub fn failover_plans<'a>(
-    records: impl Iterator<Item = &'a Record>,
-) -> Vec<(&'a Decision, Option<&'a Outcome>)> {
-    let mut plans: Vec<(&Decision, Option<&Outcome>)> = Vec::new();
-    for record in records {
-        match &record.body {
-            Body::Decided(decision) if decision.plan.as_ref().is_some_and(is_failover) => {
-                plans.push((decision, None));
-            }
-            // A plan that failed can run again with the same digest. Each run has its own outcome.
-            Body::Outcome(outcome) => {
-                for (decision, known) in &mut plans {
-                    if decision.plan_digest == Some(outcome.plan) {
-                        known.get_or_insert(outcome);
-                    }
-                }
-            }
-            _ => {}
+impl IncidentResponse {
+    /// Returns the brokers that Tanist has elected.
+    pub fn successors(&self) -> BTreeSet<BrokerId> {
+        match self {
+            Self::MovedLeadership { new_leaders } => new_leaders.clone(),
+            _ => BTreeSet::new(),
         }
     }
-    plans
-}
-
-fn is_failover(plan: &Plan) -> bool {
-    matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
-}
-
-/// Returns whether a broker was also Kafka's active controller. It has the same ID in both roles.
-fn was_active_controller(broker: BrokerId, records: &[&Record]) -> bool {
-    let first = records.iter().find_map(|record| decision_of(&record.body));
-    first.is_some_and(|decision| decision.snapshot.controller == Some(ControllerId(broker.0)))
 }
 
 /// Returns the topics of which the broker led partitions, as far as a plan names them.
 pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
     let mut topics = BTreeSet::new();
-    for (decision, _) in failover_plans(entries.iter().map(|entry| &entry.record)) {
+    let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
+    for (decision, _) in response::failover_plans(&records) {
         let choices = decision.plan.iter().flat_map(|plan| &plan.choices);
         let ids = choices
             .flat_map(|choice| choice.partitions.iter())
@@ -323,178 +253,6 @@ pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
     }
 
     topics
-}
-
-/// Returns the records up to the moment when Kafka has replaced the leaders, if Tanist had not done
-/// it before. What Tanist does later, for example after a pause, no longer helps clients.
-fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
-    let helped = records
-        .iter()
-        .position(|record| shows_leaders_replaced(record));
-    let before = helped
-        .and_then(|last| records.get(..=last))
-        .unwrap_or(records);
-    let has_worked =
-        |(_, outcome): &(_, Option<&Outcome>)| outcome.is_some_and(Outcome::has_worked);
-    if joint_failover(before).is_some()
-        || failover_plans(before.iter().copied())
-            .iter()
-            .any(has_worked)
-    {
-        records
-    } else {
-        before
-    }
-}
-
-fn interventions(records: &[&Record]) -> Vec<Intervention> {
-    let mut origins = BTreeMap::new();
-    let mut found = Vec::new();
-    for record in records {
-        let (by, kind, digest, reason) = match &record.body {
-            Body::Decided(decision) => {
-                let (Some(plan), Some(digest)) = (&decision.plan, decision.plan_digest) else {
-                    continue;
-                };
-                origins.insert(digest, plan.origin.clone());
-                let Some(by) = plan.origin.requester() else {
-                    continue;
-                };
-                (by, InterventionKind::Requested, digest, None)
-            }
-            Body::Approved {
-                plan, by, reason, ..
-            } => (by, InterventionKind::Approved, *plan, reason.clone()),
-            Body::Rejected {
-                plan, by, reason, ..
-            } => (
-                by,
-                InterventionKind::Rejected,
-                *plan,
-                Reason::from_sentence(reason),
-            ),
-            _ => continue,
-        };
-
-        // A plan is recorded when it begins to wait, and again when it starts.
-        let intervention = Intervention {
-            by: by.clone(),
-            kind,
-            origin: origins.get(&digest).cloned(),
-            reason,
-        };
-        if !found.contains(&intervention) {
-            found.push(intervention);
-        }
-    }
-
-    found
-}
-
-fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {
-    records.iter().find_map(|record| match &record.body {
-        Body::FailedOverTogether(joint) => Some(joint),
-        _ => None,
-    })
-}
-
-fn successors(decision: &Decision, outcome: &Outcome) -> BTreeSet<BrokerId> {
-    match (&decision.plan, &decision.finding) {
-        (Some(plan), Some(finding)) => outcome.successors_of(finding.broker, plan),
-        _ => BTreeSet::new(),
-    }
-}
-
-fn response(records: &[&Record]) -> IncidentResponse {
-    if let Some(JointFailover { new_leaders, .. }) = joint_failover(records) {
-        return IncidentResponse::MovedLeadership {
-            new_leaders: new_leaders.clone(),
-        };
-    }
-
-    let decisions: Vec<&Decision> = records
-        .iter()
-        .filter_map(|record| decision_of(&record.body))
-        .collect();
-    let mut plans = failover_plans(records.iter().copied()).into_iter();
-    let mut result = None;
-    while let Some((decision, outcome)) = plans.next() {
-        match (&decision.verdict, outcome) {
-            (_, Some(outcome)) if outcome.has_worked() => {
-                let mut new_leaders = successors(decision, outcome);
-                let later =
-                    plans.filter_map(|(decision, outcome)| Some(successors(decision, outcome?)));
-                new_leaders.extend(later.flatten());
-                return IncidentResponse::MovedLeadership { new_leaders };
-            }
-            (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),
-            (DecidedAction::WouldAct, None) => result = Some(IncidentResponse::WouldHaveActed),
-            (DecidedAction::AwaitApproval { .. }, None) => {
-                result = Some(IncidentResponse::AwaitedApproval)
-            }
-            (DecidedAction::Act { .. } | DecidedAction::DoNothing(_), None) => {}
-        }
-    }
-
-    // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do.
-    // That does not explain why it did nothing before.
-    let was_held = |decision: &&&Decision| {
-        matches!(
-            decision.verdict,
-            DecidedAction::DoNothing(Inaction::Held(_))
-        )
-    };
-    let about_failure = |decision: &&&Decision| {
-        decision
-            .finding
-            .as_ref()
-            .is_some_and(|finding| finding.kind.needs_failover())
-    };
-
-    let last = decisions
-        .iter()
-        .find(was_held)
-        .or(decisions.iter().rev().find(about_failure))
-        .or(decisions.first());
-    let no_action = last.and_then(|decision| match &decision.verdict {
-        DecidedAction::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
-        _ => None,
-    });
-
-    let in_other_plan = records.iter().find_map(|record| match &record.body {
-        Body::InactionRepeated {
-            why: why @ Inaction::InPlanFor(_),
-            ..
-        } => Some(IncidentResponse::NoAction(why.clone())),
-        _ => None,
-    });
-    result
-        .or(in_other_plan)
-        .or(no_action)
-        .unwrap_or(IncidentResponse::Unfinished)
-}
-
-/// Returns whether a record shows that the broker of its incident leads nothing any more.
-fn shows_leaders_replaced(record: &Record) -> bool {
-    let nothing_affected = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
-    let Some(decision) = decision_of(&record.body) else {
-        return false;
-    };
-
-    // A slow follower that has left the ISRs keeps its own partitions, and can still fail as their
-    // leader.
-    let still_leads = decision.finding.as_ref().is_some_and(|finding| {
-        finding.kind == FindingKind::SlowFollower && finding.partitions_led > 0
-    });
-    decision.verdict == nothing_affected && !still_leads
-}
-
-fn decision_of(body: &Body) -> Option<&Decision> {
-    if let Body::Decided(decision) = body {
-        Some(decision)
-    } else {
-        None
-    }
 }
 
 #[cfg(test)]

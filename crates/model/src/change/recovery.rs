@@ -63,6 +63,46 @@ pub enum Loss {
     Unknown,
 }
 
+impl Loss {
+    /// Returns how many records are certainly lost.
+    pub fn known_records(self) -> u64 {
+        match self {
+            Self::AtLeast(records) => records,
+            Self::Nothing | Self::Unknown => 0,
+        }
+    }
+
+    /// Adds up the losses of several partitions.
+    pub fn total(losses: impl Iterator<Item = Self>) -> Self {
+        losses.fold(Self::Nothing, |sum, loss| {
+            match sum.known_records().saturating_add(loss.known_records()) {
+                0 if sum == Self::Nothing => loss,
+                0 => Self::Unknown,
+                records => Self::AtLeast(records),
+            }
+        })
+    }
+}
+
+/// What the unclean elections of recoveries have lost together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryLoss {
+    pub new_leaders: BTreeSet<BrokerId>,
+    pub partitions: usize,
+    pub loss: Loss,
+}
+
+impl RecoveryLoss {
+    /// Returns `None` without a recovery.
+    pub fn of(all: &[&PartitionRecovery]) -> Option<Self> {
+        (!all.is_empty()).then(|| Self {
+            new_leaders: all.iter().map(|recovery| recovery.new_leader()).collect(),
+            partitions: all.len(),
+            loss: Loss::total(all.iter().map(|recovery| recovery.best.loss)),
+        })
+    }
+}
+
 /// A copy that Kafka could elect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ElectableCopy {

@@ -7,9 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::fast_failover::OpenRequest;
-use super::plan::{Move, Plan, PlanDigest, RecordsAtRisk};
-use crate::basics::ids::{BrokerId, IncidentId};
+use super::plan::{Action, Move, Plan, PlanDigest, RecordsAtRisk};
+use crate::basics::ids::{BrokerId, IncidentId, PartitionId};
 use crate::basics::time::truncate_to_ms;
+use crate::change::recovery::PartitionRecovery;
 use crate::kafka::topology::PartitionSet;
 
 /// What became of a plan and of each of its steps.
@@ -120,6 +121,25 @@ impl Outcome {
     /// Returns whether the plan was carried out, completely or in part.
     pub fn has_worked(&self) -> bool {
         matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+    }
+
+    /// Returns whether Kafka has refused a step for this partition.
+    pub fn has_refused(&self, partition: PartitionId) -> bool {
+        self.steps.iter().any(|step| match &step.status {
+            StepStatus::Done { refused, .. } => {
+                refused.iter().any(|(_, set)| set.contains(&partition))
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns the partitions of a recovery that have got their new leader.
+    pub fn recovered<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = &'a PartitionRecovery> {
+        let planned = plan.steps.iter().flat_map(|step| match &step.action {
+            Action::Change(change) => change.recoveries(),
+            _ => &[],
+        });
+        planned.filter(|recovery| self.has_worked() && !self.has_refused(recovery.partition))
     }
 
     /// Returns `true` if the plan was about partitions, and has changed none of them.

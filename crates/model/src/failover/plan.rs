@@ -3,6 +3,7 @@
 //! A plan leaves no choice to the code that carries it out.
 
 mod choice;
+mod reason;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub use choice::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
     Score,
 };
+pub use reason::{Drawback, LargestLag, Reasons, WinReason};
 
 /// Ordered steps that change Kafka, with their preconditions, their risk and an undo.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

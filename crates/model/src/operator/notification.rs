@@ -7,6 +7,9 @@ use super::action::PlacedAction;
 use crate::basics::ids::IncidentId;
 use crate::settings::alert_level::AlertLevel;
 
+/// The key of the alert about lost records.
+pub const LOST_RECORDS: &str = "lost-records";
+
 /// The current state of one alert. It replaces all earlier notifications with the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Notification {

@@ -25,8 +25,8 @@ pub use outages::{
     BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response, outage,
 };
 pub use partitions::{
-    LOST_RECORDS, OTHER_CLUSTER_REMEDY, ReplicaLoss, StuckFollowers, cluster, lost_records,
-    lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
+    OTHER_CLUSTER_REMEDY, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
+    no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 pub use tanist::{
     audit_copies_differ, audit_log_rebuilt, audit_records_lost, broken_certificate_files,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::{ReadFrom, Style, answer};
-use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse, PresentLeaders, summarize};
 use tanist_model::answer::response::{AnswerFound, Explanation, OperatorResponse};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
@@ -367,14 +367,23 @@ fn why_calculates_with_the_session_timeout_of_the_cluster() {
     assert!(slower.contains(&kafka_alone("17.9 s")), "{slower:?}");
 }
 
+/// Sums up the failures of inc-4, newest first.
+fn reports(records: &[Record]) -> Vec<IncidentReport> {
+    let records: Vec<_> = (4..).map(RecordIndex).zip(records).collect();
+    let failures = summarize(
+        IncidentId(4),
+        &records,
+        PresentLeaders::Unknown,
+        DEFAULT_SESSION_TIMEOUT,
+    );
+    failures.into_iter().map(|failure| failure.report).collect()
+}
+
 #[test]
 fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
     let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
     records.retain(|record| record.incident == Some(IncidentId(4)));
-    let report = |records: &[Record]| {
-        IncidentReport::from_records(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT)
-            .unwrap()
-    };
+    let report = |records: &[Record]| reports(records).remove(0);
     assert!(matches!(
         report(&records).response,
         IncidentResponse::MovedLeadership { .. }
@@ -415,8 +424,7 @@ fn each_failure_of_an_incident_has_its_own_report() {
         ..finding
     });
     records.push(again);
-    let reports =
-        IncidentReport::each_failure(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT);
+    let reports = reports(&records);
     let [last, first] = reports.as_slice() else {
         panic!("{reports:?}")
     };

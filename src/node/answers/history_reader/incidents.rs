@@ -1,23 +1,27 @@
 //! Sums up the incidents of a period.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
-use tanist_model::answer::incident::{IncidentReport, IncidentsView, PageReport};
+use tanist_model::answer::incident::{IncidentsView, PageReport, PresentLeaders, summarize};
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Period;
+use tanist_model::operator::notification::LOST_RECORDS;
 
 /// How many records of an incident are read. A failover has fewer than ten. Later ones mostly
 /// repeat why Tanist waits.
 const INCIDENT_RECORDS_MAX: usize = 100;
+
+/// How a step of `tanist recover` begins in a record.
+const RECOVERY_STEP: &str = "{\"recover\":{\"partitions\":";
 
 impl HistoryReader {
     pub(crate) async fn incidents(
@@ -29,8 +33,10 @@ impl HistoryReader {
     ) -> Result<OperatorResponse, AuditError> {
         let began = period.from_ms;
         let first = self.first_record_since(began).await?;
-        let kinds = ["alert", "alert_ended", "failed_again", "write_outage"]
-            .map(|kind| format!("\"body\":{{\"{kind}\":"));
+        let mut kinds = ["alert", "alert_ended", "failed_again", "write_outage"]
+            .map(|kind| format!("\"body\":{{\"{kind}\":"))
+            .to_vec();
+        kinds.push(RECOVERY_STEP.to_owned());
         let scan = self
             .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::Before(first))
             .await?;
@@ -53,11 +59,18 @@ impl HistoryReader {
                 .filter_map(|entry| entry.record.incident),
         );
 
+        let losses = self.records_about_losses(&scan.entries).await?;
         let mut incidents = Vec::new();
         for id in ids.iter().rev().take(incidents_max) {
-            let records = self.incident_records(*id).await?;
-            let records: Vec<&Record> = records.iter().map(|entry| &entry.record).collect();
-            incidents.extend(IncidentReport::each_failure(&records, session_timeout));
+            let own = self.incident_records(*id).await?;
+            let records: BTreeMap<_, _> = own
+                .iter()
+                .chain(&losses)
+                .map(|entry| (entry.index, &entry.record))
+                .collect();
+            let records = Vec::from_iter(records);
+            let failures = summarize(*id, &records, PresentLeaders::Unknown, session_timeout);
+            incidents.extend(failures.into_iter().map(|failure| failure.report));
         }
 
         incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));
@@ -98,6 +111,28 @@ impl HistoryReader {
         };
 
         Ok(OperatorResponse::Incidents(Box::new(view)))
+    }
+
+    /// Returns the alerts about lost records, and all records of recoveries. They belong to no
+    /// incident of a broker, but count for its losses.
+    async fn records_about_losses(
+        &self,
+        scanned: &[AuditEntry],
+    ) -> Result<Vec<AuditEntry>, AuditError> {
+        let mut entries = Vec::new();
+        let mut recoveries = BTreeSet::new();
+        for entry in scanned {
+            match &entry.record.body {
+                Body::Alert { alert } if alert.key == LOST_RECORDS => entries.push(entry.clone()),
+                Body::Decided(_) => recoveries.extend(entry.record.incident),
+                _ => {}
+            }
+        }
+
+        for recovery in recoveries {
+            entries.extend(self.incident_records(recovery).await?);
+        }
+        Ok(entries)
     }
 
     /// Returns the index below which all records are older than this time. Clocks can jump, so

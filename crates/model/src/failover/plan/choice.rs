@@ -34,6 +34,20 @@ impl LeaderChoice {
             .iter()
             .find(|candidate| candidate.broker == broker)
     }
+
+    /// Returns the best eligible broker that was not chosen.
+    pub fn next_best(&self) -> Option<BrokerId> {
+        let mut scores = Vec::new();
+        for other in &self.candidates {
+            if Some(other.broker) != self.chosen {
+                scores.extend(other.score().map(|score| (other.broker, score)));
+            }
+        }
+        let best = scores
+            .iter()
+            .min_by_key(|(broker, score)| score.key(*broker));
+        best.map(|(broker, _)| *broker)
+    }
 }
 
 /// When the log ends of a partition's followers were read.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tanist_model::answer::incident::Takeovers;
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::change::request::ChangeRequest;
@@ -25,7 +26,7 @@ use super::partitions::{NOT_COPYING_CAUSES, error_text};
 use super::{AlertText, log_dirs};
 use crate::render::answer::risks::{LOWER_MIN_ISR, lower_min_isr};
 use crate::render::audit::cost::{approval_text, writes_text};
-use crate::render::audit::takeovers::Takeovers;
+use crate::render::audit::takeovers::{acks_one_text, takeover_sentences};
 use crate::render::formatting::{
     TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, join_and,
 };
@@ -193,10 +194,10 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         }
         // While the broker is down, the text about its takeover has the loss.
         let deleted = match failed.takeovers {
-            Some(takeovers) if failed.recovery != Recovery::Down => takeovers.deleted(),
+            Some(takeovers) if failed.recovery != Recovery::Down => takeovers.loss.deleted.as_ref(),
             _ => None,
         };
-        if let Some(loss) = deleted.as_ref().or(failed.trial_loss) {
+        if let Some(loss) = deleted.or(failed.trial_loss) {
             let names = names_of(&loss.partitions, outage.topology);
             details.push(text!(
                 "{}. Records with acks=1 among them are lost; those with acks=all were not \
@@ -297,11 +298,9 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
     {
         let names = names_of(&takeovers.partitions(), outage.topology).brief();
         if takeovers.are_current(outage.topology) {
-            who = takeovers.sentences(failed.broker, &names).join(" ");
+            who = takeover_sentences(takeovers, failed.broker, &names).join(" ");
         }
-        acks_one = takeovers
-            .acks_one_loss(failed.broker, &names)
-            .unwrap_or_else(|| sentences::unknown_acks_one_loss(failed.broker));
+        acks_one = acks_one_text(&takeovers.loss, failed.broker, &names);
     }
     if !others.is_empty() {
         let others = sentences::few_brokers(others);

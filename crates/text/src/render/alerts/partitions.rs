@@ -25,9 +25,6 @@ use crate::render::kafka::probe_errors::{probe_error_name, remedy};
 use crate::render::sentences;
 use crate::{Text, actions, text};
 
-/// The key of the alert about lost records.
-pub const LOST_RECORDS: &str = "lost-records";
-
 /// An alert contains commands for at most this many topics.
 const NAMED_TOPICS_MAX: usize = 3;
 

@@ -10,10 +10,10 @@ use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::PlanDigest;
-use tanist_model::operator::notification::Notification;
+use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 
 use super::impact::{impact_advice, impact_headline, impacts_reason};
-use crate::render::alerts::{AlertText, LOST_RECORDS};
+use crate::render::alerts::AlertText;
 use crate::render::change::restart::open_restart;
 use crate::render::change::status::open_change;
 use crate::render::formatting::{

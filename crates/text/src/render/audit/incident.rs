@@ -7,21 +7,21 @@ use std::time::Duration;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::group::GroupsView;
 use tanist_model::answer::incident::{
-    IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, failover_plans,
-    failures_in,
+    IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, PresentLeaders,
+    summarize,
 };
 use tanist_model::audit::cost::{Cost, silence_before};
-use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::audit::write_outage::WriteStop;
-use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};
+use tanist_model::basics::ids::{NodeId, RecordIndex};
 use tanist_model::failover::decision::{Decision, Inaction};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::{FailoverStage, Outcome, TimelineEntry};
 use tanist_model::failover::plan::{Origin, PlanDigest};
+use tanist_model::failover::review::Review;
 
 use super::cost::{cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text};
-use super::first_answers::{FirstAnswers, PresentLeaders};
+use super::first_answers::FirstAnswers;
 use super::history::{record_with_names, subjects, summary, unknown_period};
 use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use crate::render::failover::review::{cited_facts, outcome as review_outcome, review_lines};
@@ -125,41 +125,27 @@ pub fn incident_story(
     now_wall_ms: u64,
     session_timeout: Duration,
 ) -> Option<IncidentStory> {
-    let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
-    let last_failure = failures_in(&records).next_back()?;
-    let report = IncidentReport::from_records(last_failure, session_timeout)?;
-    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record)).brief();
+    let id = entries.first()?.record.incident?;
     let all: BTreeMap<_, _> = entries
         .iter()
         .chain(others)
         .map(|entry| (entry.index, &entry.record))
         .collect();
-    let all: Vec<&Record> = all.into_values().collect();
+    let names = TopicNames::from_records(all.values().copied()).brief();
+    let failures = summarize(id, &Vec::from_iter(all), present, session_timeout);
+    let summary = failures.first()?;
 
-    // The plan that worked, or else the last one.
-    let plans = failover_plans(last_failure.iter().copied());
-    let worked = plans
-        .iter()
-        .find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
-    let (decision, outcome) = worked
-        .or(plans.last())
-        .map_or((None, None), |(decision, outcome)| {
-            (Some(*decision), *outcome)
-        });
-
+    let report = summary.report.clone();
+    let (decision, outcome) = summary.failover.unzip();
     let finding = decision.and_then(|decision| decision.finding.as_ref());
-    let finding = finding.or_else(|| {
-        last_failure
-            .iter()
-            .find_map(|record| finding_of(&record.body))
-    });
+    let finding = finding.unwrap_or(summary.opening.1);
     let choices = decision
         .and_then(|decision| decision.plan.as_ref())
         .map(|plan| &plan.choices);
 
     Some(IncidentStory {
         headline: headline(&report),
-        answers: FirstAnswers::new(&report, &all, present),
+        answers: FirstAnswers::new(summary, &names),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
         cost_notes: cost_notes(&report)
@@ -167,21 +153,14 @@ pub fn incident_story(
             .map(|note| full_sentence(&note))
             .collect(),
         stages: outcome
-            .map(|outcome| {
-                stages(
-                    outcome,
-                    finding,
-                    report.broker,
-                    decision.map(silence_before),
-                )
-            })
+            .flatten()
+            .map(|outcome| stages(outcome, finding, decision.map(silence_before)))
             .map(|stages| with_approval(stages, report.cost))
             .unwrap_or_default(),
-        votes: finding.map(votes).unwrap_or_default(),
-        signs: finding
-            .and_then(sentences::gray_evidence)
+        votes: votes(finding),
+        signs: sentences::gray_evidence(finding)
             .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
-        plan: decision.and_then(|decision| plan_facts(decision, entries, &names)),
+        plan: decision.and_then(|decision| plan_facts(decision, &summary.reviews, &names)),
         choices: choices
             .map(|choices| ChoicesText::new(choices, &names, SUMMARY_LINES_MAX))
             .unwrap_or_default(),
@@ -299,12 +278,8 @@ pub(crate) fn interventions_text(report: &IncidentReport) -> Option<String> {
 }
 
 /// Returns the stages until the new leaders were confirmed. Clients do not wait for the later ones.
-fn stages(
-    outcome: &Outcome,
-    finding: Option<&Finding>,
-    broker: BrokerId,
-    silence: Option<Duration>,
-) -> Vec<Stage> {
+fn stages(outcome: &Outcome, finding: &Finding, silence: Option<Duration>) -> Vec<Stage> {
+    let broker = finding.broker;
     let silence = silence.unwrap_or_default();
     let mut entries = outcome.timeline.clone();
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
@@ -319,12 +294,10 @@ fn stages(
         .iter()
         .position(is_confirmed)
         .map_or(entries.len(), |last| last + 1);
-    let is_gray = finding.is_some_and(|finding| finding.kind.is_gray());
-    let only_follows = finding.is_some_and(|finding| finding.leaders_to_replace() == 0);
+    let is_gray = finding.kind.is_gray();
+    let only_follows = finding.leaders_to_replace() == 0;
     let stage = |entry: &TimelineEntry| {
-        let nodes = finding
-            .map(sentences::unreachable_votes)
-            .unwrap_or_default();
+        let nodes = sentences::unreachable_votes(finding);
         let (name, text) = match entry.stage {
             FailoverStage::Suspected if is_gray => (
                 "Suspected",
@@ -433,19 +406,13 @@ fn votes(finding: &Finding) -> Vec<VoteText> {
 
 fn plan_facts(
     decision: &Decision,
-    entries: &[AuditEntry],
+    reviews: &[(RecordIndex, &Review)],
     names: &TopicNames,
 ) -> Option<PlanFacts> {
     let plan = decision.plan.as_ref()?;
     let digest = decision.plan_digest?;
-    let mut reviews = entries.iter().filter_map(|entry| match &entry.record.body {
-        Body::Review(review) => Some((entry.index, review)),
-        _ => None,
-    });
-    let first = reviews.next();
-    let later_doubt = reviews.find(|(_, review)| review.is_doubt());
     let mut review = Vec::new();
-    for (index, shown) in first.into_iter().chain(later_doubt) {
+    for (index, shown) in reviews {
         review.push(format!(
             "About the plan to {} (prompt: tanist audit show {}):",
             escape(&shown.brief.plan),

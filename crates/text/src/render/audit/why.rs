@@ -9,6 +9,7 @@ mod story;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tanist_model::answer::incident::PresentLeaders;
 use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{BrokerId, IncidentId, RecordIndex};
@@ -16,11 +17,9 @@ use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::question::{Detail, Negated, WhyQuestion};
 
-use super::first_answers::PresentLeaders;
 use super::history::unknown_period;
 use super::timeline::incident_timeline;
 use crate::{Text, actions, text};
-pub(super) use choice::is_refused;
 pub use recovery::add_missing_leader;
 use story::story;
 

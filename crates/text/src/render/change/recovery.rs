@@ -13,8 +13,8 @@ use crate::{Text, actions, text};
 use tanist_model::basics::ids::{BrokerId, Offset};
 use tanist_model::change::plan::{ChangePlan, ChangeWarning};
 use tanist_model::change::recovery::{
-    Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryScope, SurvivingCopy,
-    Unrecovered,
+    Loss, MissingCopy, PartitionRecovery, RecoveryLoss, RecoveryObstacle, RecoveryScope,
+    SurvivingCopy, Unrecovered,
 };
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::topology::{NamedPartitions, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
@@ -61,26 +61,7 @@ pub(crate) fn recovery_lines(plan: &ChangePlan, topology: &Topology) -> Vec<(&'s
 
 /// Orders losses. Higher is worse.
 fn severity(loss: Loss) -> (u64, bool) {
-    (known_records(loss), loss != Loss::Nothing)
-}
-
-/// Returns how many records are certainly lost.
-fn known_records(loss: Loss) -> u64 {
-    match loss {
-        Loss::AtLeast(records) => records,
-        Loss::Nothing | Loss::Unknown => 0,
-    }
-}
-
-/// Adds up the losses of several partitions.
-fn total(losses: impl Iterator<Item = Loss>) -> Loss {
-    losses.fold(Loss::Nothing, |sum, loss| {
-        match known_records(sum).saturating_add(known_records(loss)) {
-            0 if sum == Loss::Nothing => loss,
-            0 => Loss::Unknown,
-            records => Loss::AtLeast(records),
-        }
-    })
+    (loss.known_records(), loss != Loss::Nothing)
 }
 
 /// Returns the words after "loses".
@@ -118,7 +99,7 @@ fn loss_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     if let Some(lossy) = partitions_where(all, names, |recovery| {
         matches!(recovery.best.loss, Loss::AtLeast(_))
     }) {
-        let records = known_records(total(all.iter().map(|recovery| recovery.best.loss)));
+        let records = Loss::total(all.iter().map(|recovery| recovery.best.loss)).known_records();
         lines.push(text!(
             "At least {} of {lossy}.",
             count_text(records, "acknowledged record")
@@ -260,17 +241,16 @@ fn has_enough_copies(recovery: &PartitionRecovery, topology: &Topology) -> Optio
 }
 
 /// Says what elections that Kafka has confirmed have done and lost.
-pub(crate) fn elected_text(all: &[&PartitionRecovery]) -> String {
-    let leaders: BTreeSet<BrokerId> = all.iter().map(|recovery| recovery.new_leader()).collect();
-    let loss = match total(all.iter().map(|recovery| recovery.best.loss)) {
+pub(crate) fn elected_text(recovery: &RecoveryLoss) -> String {
+    let loss = match recovery.loss {
         Loss::Nothing => "no known acks=all record".to_owned(),
         loss => loss_text(loss),
     };
 
     format!(
         "an unclean election of {} for {} lost {loss}",
-        join_and(leaders),
-        count_text(all.len(), "partition")
+        join_and(&recovery.new_leaders),
+        count_text(recovery.partitions, "partition")
     )
 }
 
@@ -380,7 +360,7 @@ fn next_replica_warning(all: &[&PartitionRecovery]) -> Option<Text> {
     Some(text!(
         "If the best copy fails just before the election, Kafka elects the next replica. That \
          loses {}{extent}. Tanist then stops and pages you.",
-        loss_text(total(losses.into_iter()))
+        loss_text(Loss::total(losses.into_iter()))
     ))
 }
 
@@ -474,7 +454,7 @@ fn internal_topic_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<T
             continue;
         }
 
-        let effect = match total(losses.into_iter()) {
+        let effect = match Loss::total(losses.into_iter()) {
             Loss::Nothing => "If nothing is lost, as planned, they continue where they were.",
             Loss::AtLeast(_) | Loss::Unknown => after_loss,
         };
@@ -613,7 +593,7 @@ mod tests {
             replicas: [1, 2, 3].map(BrokerId).into(),
             awaited: [BrokerId(1)].into(),
             best: copy(3, 5000, loss),
-            others: vec![copy(2, 1000, Loss::AtLeast(4000 + known_records(loss)))],
+            others: vec![copy(2, 1000, Loss::AtLeast(4000 + loss.known_records()))],
             missing: [(BrokerId(1), b1)].into(),
         }
     }
@@ -645,11 +625,11 @@ mod tests {
             [Loss::Unknown, Loss::Nothing],
             [Loss::Nothing, Loss::Unknown],
         ] {
-            assert_eq!(total(losses.into_iter()), Loss::Unknown);
+            assert_eq!(Loss::total(losses.into_iter()), Loss::Unknown);
         }
 
         let losses = [Loss::AtLeast(2), Loss::Unknown, Loss::AtLeast(3)];
-        assert_eq!(total(losses.into_iter()), Loss::AtLeast(5));
+        assert_eq!(Loss::total(losses.into_iter()), Loss::AtLeast(5));
     }
 
     #[test]
@@ -660,7 +640,7 @@ mod tests {
         alone.others.clear();
         alone.missing.insert(BrokerId(2), MissingCopy::Down);
         assert_eq!(
-            elected_text(&[&alone]),
+            elected_text(&RecoveryLoss::of(&[&alone]).unwrap()),
             "an unclean election of b3 for 1 partition lost at least 7 records"
         );
         let text = shown("orders", vec![alone]);

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::plan::{
-    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
-    Score,
+    Candidate, CandidateResult, Drawback, Ineligible, LeaderChoice, LogEndsAge, Promotion, Reasons,
+    Score, WinReason,
 };
 
 use crate::render::formatting::{TopicNames, count_text, escape, join_and, table, table_text};
@@ -168,16 +168,14 @@ fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> 
         Some(lag) => lag.to_string(),
         None => "-".to_owned(),
     };
-    let result = match (&first.result, winning_score(first_choice)) {
+    let drawback = Reasons::new(&[]).drawback(first_choice, first.broker);
+    let result = match (&first.result, drawback) {
         _ if gained > 0 => "chosen".to_owned(),
         (CandidateResult::Ineligible(why), _) => sentences::ineligible(*why).to_owned(),
-        (CandidateResult::Score(score), Some(winner)) => match drawback(score, &winner) {
-            Drawback::Behind => "too far behind".to_owned(),
-            Drawback::Rule(text) => format!("it {text}"),
-            Drawback::Load(parts) => format!("it would have had more {parts}"),
-            Drawback::Tie => "as good, but not needed".to_owned(),
-        },
-        (CandidateResult::Score(_), None) => "not chosen".to_owned(),
+        (_, Some(Drawback::Behind(_))) => "too far behind".to_owned(),
+        (_, Some(Drawback::Tie)) => "as good, but not needed".to_owned(),
+        (_, Some(other)) => format!("it {}", drawback_text(other)),
+        (_, None) => "not chosen".to_owned(),
     };
     Some([rack, lag, leaders, result])
 }
@@ -189,8 +187,10 @@ fn reasons(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
     let all = Reasons::new(choices);
     for choice in choices {
         let mut reason = match (choice.chosen, all.other_than_load(choice)) {
-            _ if next_best(choice).is_none() => format!("{}.", winner_text(choice)),
-            (Some(chosen), Some(reason)) => format!("{chosen} won, because {reason}."),
+            _ if choice.next_best().is_none() => format!("{}.", winner_text(choice)),
+            (Some(chosen), Some(reason)) => {
+                format!("{chosen} won, because {}.", reason_text(reason))
+            }
             _ => continue,
         };
         if let Some(other) = choice.kafka_choice
@@ -251,86 +251,21 @@ fn survivors(choice: &LeaderChoice) -> impl Iterator<Item = &Candidate> {
         .filter(move |candidate| candidate.result != failed)
 }
 
-/// Words the reasons of one plan. Each broker has one lag in all of them, so that partitions with
-/// the same reason get the same sentence.
-pub(crate) struct Reasons {
-    /// The largest lag of each broker that is behind, and in how many partitions it is.
-    behind: BTreeMap<BrokerId, (u64, usize)>,
-}
-
-impl Reasons {
-    pub(crate) fn new(choices: &[LeaderChoice]) -> Self {
-        let mut behind: BTreeMap<_, (u64, usize)> = BTreeMap::new();
-        for choice in choices {
-            for candidate in &choice.candidates {
-                if candidate
-                    .score()
-                    .is_some_and(|score| score.lag == Lag::Behind)
-                    && let Some(lag) = candidate.lag_records_max
-                {
-                    let (largest, partitions) = behind.entry(candidate.broker).or_default();
-                    *largest = lag.max(*largest);
-                    *partitions += choice.partitions.len();
-                }
-            }
-        }
-        Self { behind }
+/// Says in a clause why the chosen broker has won.
+pub(crate) fn reason_text(reason: WinReason) -> String {
+    match reason {
+        WinReason::OnlyCandidate => "no other replica could lead".to_owned(),
+        WinReason::BetterThan(loser, drawback) => format!("{loser} {}", drawback_text(drawback)),
     }
-
-    /// Says in a clause why the chosen broker won. `None` if only the load has decided, or nothing.
-    pub(crate) fn other_than_load(&self, choice: &LeaderChoice) -> Option<String> {
-        let Some((loser, score)) = next_best(choice) else {
-            return Some("no other replica could lead".to_owned());
-        };
-        match drawback(&score, &winning_score(choice)?) {
-            Drawback::Load(_) | Drawback::Tie => None,
-            other => Some(self.clause(loser, other)),
-        }
-    }
-
-    fn clause(&self, loser: BrokerId, drawback: Drawback) -> String {
-        match drawback {
-            Drawback::Behind => match self.behind.get(&loser) {
-                Some((lag, 1)) => format!("{loser} was {} behind", count_text(*lag, "record")),
-                Some((lag, _)) => {
-                    format!("{loser} was up to {} behind", count_text(*lag, "record"))
-                }
-                None => format!("{loser} lacked records"),
-            },
-            Drawback::Rule(text) => format!("{loser} {text}"),
-            Drawback::Load(parts) => format!("{loser} would have had more {parts}"),
-            Drawback::Tie => format!("{loser} comes later in the replica list"),
-        }
-    }
-}
-
-/// Why an eligible candidate has lost.
-enum Drawback {
-    Behind,
-    /// A statement about the loser.
-    Rule(&'static str),
-    /// What it would have had more of.
-    Load(String),
-    Tie,
-}
-
-fn winning_score(choice: &LeaderChoice) -> Option<Score> {
-    choice.candidate(choice.chosen?)?.score()
 }
 
 fn losers(choice: &LeaderChoice) -> impl Iterator<Item = &Candidate> {
     survivors(choice).filter(|other| Some(other.broker) != choice.chosen)
 }
 
-fn next_best(choice: &LeaderChoice) -> Option<(BrokerId, Score)> {
-    losers(choice)
-        .filter_map(|other| Some((other.broker, other.score()?)))
-        .min_by_key(|(broker, score)| score.key(*broker))
-}
-
 /// Compares the chosen broker with the next best candidate.
 pub(crate) fn winner_text(choice: &LeaderChoice) -> String {
-    if let Some((next_best, _)) = next_best(choice) {
+    if let Some(next_best) = choice.next_best() {
         return passed_over_text(choice, next_best);
     }
 
@@ -347,60 +282,49 @@ pub(crate) fn winner_text(choice: &LeaderChoice) -> String {
 
 /// Explains why a broker was not chosen.
 pub(crate) fn passed_over_text(choice: &LeaderChoice, broker: BrokerId) -> String {
-    let score = match choice.candidate(broker).map(|candidate| &candidate.result) {
-        None => return format!("{broker} has no replica of the partition"),
-        Some(CandidateResult::Ineligible(why)) => {
+    let drawback = Reasons::new(std::slice::from_ref(choice)).drawback(choice, broker);
+    let result = choice.candidate(broker).map(|candidate| &candidate.result);
+    match (result, choice.chosen.zip(drawback)) {
+        (None, _) => format!("{broker} has no replica of the partition"),
+        (Some(CandidateResult::Ineligible(why)), _) => {
             let why = sentences::ineligible(*why);
-            return format!("{broker} was not eligible, because {why}");
+            format!("{broker} was not eligible, because {why}")
         }
-        Some(CandidateResult::Score(score)) => score,
-    };
-
-    if let Some(chosen) = choice.chosen
-        && let Some(winner) = winning_score(choice)
-    {
-        let reasons = Reasons::new(std::slice::from_ref(choice));
-        format!(
-            "{chosen} won, because {}",
-            reasons.clause(broker, drawback(score, &winner))
-        )
-    } else {
-        format!("{broker} was eligible, but no broker was chosen")
+        (_, Some((chosen, drawback))) => {
+            format!("{chosen} won, because {broker} {}", drawback_text(drawback))
+        }
+        (_, None) => format!("{broker} was eligible, but no broker was chosen"),
     }
 }
 
-/// Returns the first difference in the order of [`Score::key`].
-fn drawback(loser: &Score, winner: &Score) -> Drawback {
-    let text = if loser.promotion != winner.promotion {
-        match loser.promotion {
-            Promotion::Prefer | Promotion::Neutral => "is not preferred in score.promotion",
-            Promotion::PreferNot => {
-                "was failed over by hand, or is to be avoided in score.promotion"
-            }
-            Promotion::LastResort => "had failed as a leader, and may not be repaired",
+/// Returns a statement about the loser, without its subject.
+fn drawback_text(drawback: Drawback) -> String {
+    let text = match drawback {
+        Drawback::Behind(Some(lag)) => {
+            let up_to = if lag.partitions == 1 { "" } else { "up to " };
+            return format!("was {up_to}{} behind", count_text(lag.records, "record"));
         }
-    } else if loser.standing() != winner.standing() {
-        "is in a rack in which several brokers were failing"
-    } else if loser.lag != winner.lag {
-        match loser.lag {
-            Lag::WithinNoise | Lag::Behind => return Drawback::Behind,
-            Lag::Unknown => "had no log end from the present leader epoch",
+        Drawback::Load { loser, winner } => {
+            return format!("would have had more {}", worse_parts(&loser, &winner));
         }
-    } else if loser.promotion == Promotion::LastResort {
-        "was suspected too, and comes later in the replica list"
-    } else if loser.has_failed_recently != winner.has_failed_recently {
-        "had failed recently"
-    } else if loser.shares_failed_rack == FailedRack::Yes
-        && winner.shares_failed_rack == FailedRack::No
-        && loser.rack_permille > winner.rack_permille
-    {
-        "is in the rack of the failed broker"
-    } else if loser.weighted_permille != winner.weighted_permille {
-        return Drawback::Load(worse_parts(loser, winner));
-    } else {
-        return Drawback::Tie;
+        Drawback::Behind(None) => "lacked records",
+        Drawback::Promotion(Promotion::Prefer | Promotion::Neutral) => {
+            "is not preferred in score.promotion"
+        }
+        Drawback::Promotion(Promotion::PreferNot) => {
+            "was failed over by hand, or is to be avoided in score.promotion"
+        }
+        Drawback::Promotion(Promotion::LastResort) => {
+            "had failed as a leader, and may not be repaired"
+        }
+        Drawback::FailingRack => "is in a rack in which several brokers were failing",
+        Drawback::UnknownLogEnd => "had no log end from the present leader epoch",
+        Drawback::AlsoSuspected => "was suspected too, and comes later in the replica list",
+        Drawback::FailedRecently => "had failed recently",
+        Drawback::RackOfFailedBroker => "is in the rack of the failed broker",
+        Drawback::Tie => "comes later in the replica list",
     };
-    Drawback::Rule(text)
+    text.to_owned()
 }
 
 fn worse_parts(loser: &Score, winner: &Score) -> String {

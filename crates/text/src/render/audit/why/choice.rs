@@ -3,7 +3,7 @@
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::failover::decision::{DecidedAction, Decision};
-use tanist_model::failover::outcome::{Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
 use tanist_model::failover::plan::{CandidateResult, LeaderChoice, Origin};
 use tanist_model::operator::question::{Detail, NamedPartition, Negated, WhyQuestion};
 
@@ -232,7 +232,7 @@ fn explain_decision(
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
         DecidedAction::Act { .. } => {
-            match outcome.map(|(_, outcome)| (outcome.status, is_refused(one.partition, outcome))) {
+            match outcome.map(|(_, outcome)| (outcome.status, outcome.has_refused(one.partition))) {
                 None => (chosen, ""),
                 Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
                 Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
@@ -284,14 +284,6 @@ pub(super) fn outcome_of<'a>(
             Some((*index, outcome))
         }
         _ => None,
-    })
-}
-
-/// Returns whether Kafka has refused a step for this partition.
-pub(in crate::render) fn is_refused(partition: PartitionId, outcome: &Outcome) -> bool {
-    outcome.steps.iter().any(|step| match &step.status {
-        StepStatus::Done { refused, .. } => refused.iter().any(|(_, set)| set.contains(&partition)),
-        _ => false,
     })
 }
 

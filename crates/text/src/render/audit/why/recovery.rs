@@ -3,14 +3,13 @@
 use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
-use tanist_model::change::recovery::PartitionRecovery;
+use tanist_model::change::recovery::{PartitionRecovery, RecoveryLoss};
 use tanist_model::failover::decision::{DecidedAction, Decision};
-use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
 use tanist_model::failover::plan::Action;
 use tanist_model::operator::question::NamedPartition;
 
 use super::ExplanationDraft;
-use super::choice::{is_refused, outcome_of};
+use super::choice::outcome_of;
 use crate::render::answer::impact::begin_with;
 use crate::render::change::recovery::{copy_lines, elected_text};
 use crate::render::formatting::{TopicNames, escape, utc_seconds};
@@ -57,44 +56,25 @@ pub(super) fn find_recovery<'a>(
     })
 }
 
-fn is_elected(recovery: &PartitionRecovery, outcome: &Outcome) -> bool {
-    matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
-        && !is_refused(recovery.partition, outcome)
-}
-
 /// Says which copies the change `id` has elected, if it is a recovery that Kafka has confirmed.
 pub(super) fn recoveries_in(id: IncidentId, records: &[(RecordIndex, Record)]) -> Option<Text> {
     let mut elected = Vec::new();
     for (index, record) in records {
         if record.incident == Some(id)
             && let Body::Decided(decision) = &record.body
+            && let (DecidedAction::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan)
+            && let Some((_, outcome)) = outcome_of(*index, record, decision, records)
         {
-            elected.extend(confirmed_recoveries(*index, record, decision, records));
+            elected.extend(outcome.recovered(plan));
         }
     }
 
-    let change = ChangeId(id);
-    (!elected.is_empty()).then(|| text!("  recovery in {change}: {}", elected_text(&elected)))
-}
-
-fn confirmed_recoveries<'a>(
-    index: RecordIndex,
-    record: &Record,
-    decision: &'a Decision,
-    records: &[(RecordIndex, Record)],
-) -> Vec<&'a PartitionRecovery> {
-    let first_step = decision.plan.as_ref().and_then(|plan| plan.steps.first());
-    if matches!(decision.verdict, DecidedAction::Act { .. })
-        && let Some(Action::Change(step)) = first_step.map(|step| &step.action)
-        && let Some((_, outcome)) = outcome_of(index, record, decision, records)
-    {
-        step.recoveries()
-            .iter()
-            .filter(|recovery| is_elected(recovery, outcome))
-            .collect()
-    } else {
-        Vec::new()
-    }
+    let loss = RecoveryLoss::of(&elected)?;
+    Some(text!(
+        "  recovery in {}: {}",
+        ChangeId(id),
+        elected_text(&loss)
+    ))
 }
 
 impl RecordedRecovery<'_> {
@@ -106,7 +86,9 @@ impl RecordedRecovery<'_> {
         reply: &mut ExplanationDraft,
     ) {
         let outcome = outcome_of(self.index, self.record, self.decision, records);
-        let is_confirmed = outcome.is_some_and(|(_, outcome)| is_elected(self.recovery, outcome));
+        let is_confirmed = outcome.is_some_and(|(_, outcome)| {
+            outcome.has_worked() && !outcome.has_refused(self.recovery.partition)
+        });
         let (verb, but) = if is_confirmed {
             ("became", "")
         } else {

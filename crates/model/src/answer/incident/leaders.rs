@@ -1,0 +1,288 @@
+//! Follows the partitions of a failed broker through its incident: who leads them, and what their
+//! elections have lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::response::response;
+use super::summary::{IndexedRecord, last_failure};
+use super::{IncidentResponse, Losses, Replacement, Takeovers};
+use crate::answer::replication::PartitionView;
+use crate::audit::record::{Body, Record, finding_of};
+use crate::basics::ids::{BrokerId, IncidentId, PartitionId, TopicId};
+use crate::change::recovery::{PartitionRecovery, RecoveryLoss};
+use crate::failover::decision::Decision;
+use crate::failover::finding_kind::FindingKind;
+use crate::failover::outcome::Outcome;
+use crate::failover::plan::Plan;
+use crate::kafka::topology::Topology;
+use crate::operator::notification::LOST_RECORDS;
+
+/// Who leads now. The audit log does not show every election of Kafka itself.
+#[derive(Debug, Clone, Copy)]
+pub enum PresentLeaders<'a> {
+    Unknown,
+    InTopology(&'a Topology),
+    InList(&'a [PartitionView]),
+}
+
+/// Who has led the partitions of a failed broker since its failure.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Leaders {
+    /// The partitions that the broker led, as far as decisions show them.
+    pub led: BTreeSet<PartitionId>,
+    pub takeovers: Takeovers,
+    /// Their first new leaders if Tanist has not elected them.
+    pub elected_by_others: BTreeMap<PartitionId, BrokerId>,
+    /// Who leads them now, if that is known for all. `None` stands for a partition without a leader.
+    pub present: Option<BTreeMap<PartitionId, Option<BrokerId>>>,
+    /// Whether the broker was seen without partitions to lead.
+    pub has_led_nothing: bool,
+    /// Whether no finding has concerned its leadership.
+    pub has_failed_only_as_follower: bool,
+    /// Empty once the incident has ended.
+    pub failed_too: Vec<FailedSuccessor>,
+}
+
+/// A broker that has taken over, and has then failed itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedSuccessor {
+    pub incident: IncidentId,
+    pub broker: BrokerId,
+    pub response: IncidentResponse,
+}
+
+/// The last failure of an incident, as far as its own records tell it.
+pub(super) struct Failure<'a> {
+    pub(super) id: IncidentId,
+    pub(super) broker: BrokerId,
+    pub(super) kind: FindingKind,
+    pub(super) is_open: bool,
+    pub(super) response: &'a IncidentResponse,
+}
+
+/// Reads all records from the beginning of the incident to its end.
+pub(super) fn follow(
+    failure: &Failure<'_>,
+    records: &[IndexedRecord<'_>],
+    present: PresentLeaders<'_>,
+) -> (Leaders, Losses) {
+    let broker = failure.broker;
+    let is_own = |record: &Record| record.incident == Some(failure.id);
+    let mut history = History::default();
+    let mut plans = BTreeMap::new();
+    for &(_, record) in records.iter().skip_while(|(_, record)| !is_own(record)) {
+        match &record.body {
+            Body::IncidentClosed { .. } if is_own(record) => break,
+            Body::IncidentOpened(_) | Body::FailedAgain(_) if is_own(record) => {
+                history.begin_failure(failure);
+            }
+            Body::Alert { alert } if alert.key == LOST_RECORDS && !alert.is_over => {
+                history.alert = Some(&alert.title);
+            }
+            Body::Decided(decision) => {
+                plans.extend(decision.plan_digest.zip(decision.plan.as_ref()));
+                if is_own(record) {
+                    history.note_own_decision(broker, decision);
+                }
+            }
+            Body::Outcome(outcome) if !outcome.changed_nothing() => {
+                if let Some(plan) = plans.get(&outcome.plan) {
+                    history.note_outcome(broker, plan, outcome, is_own(record));
+                }
+            }
+            _ if !is_own(record) => history.note_other_incident(record),
+            _ => {}
+        }
+    }
+
+    history.note_present(failure, present);
+    if failure.is_open {
+        history.leaders.failed_too = history.failed_successors(records);
+    }
+    let losses = history.losses(failure.response);
+    (history.leaders, losses)
+}
+
+#[derive(Default)]
+struct History<'a> {
+    leaders: Leaders,
+    /// The names of the topics in `leaders.led`.
+    topics: BTreeMap<TopicId, &'a str>,
+    /// The other brokers that have failed meanwhile.
+    failed: BTreeMap<IncidentId, BrokerId>,
+    recoveries: Vec<&'a PartitionRecovery>,
+    /// See [`Losses::alert`].
+    alert: Option<&'a str>,
+}
+
+impl<'a> History<'a> {
+    fn begin_failure(&mut self, failure: &Failure<'_>) {
+        let leaders = &mut self.leaders;
+        leaders.takeovers.note_new_failure(failure.broker);
+        leaders.elected_by_others.clear();
+        leaders.has_led_nothing = false;
+        leaders.has_failed_only_as_follower = failure.kind == FindingKind::SlowFollower;
+    }
+
+    fn note_own_decision(&mut self, broker: BrokerId, decision: &'a Decision) {
+        let Some(finding) = &decision.finding else {
+            return;
+        };
+
+        let leaders = &mut self.leaders;
+        leaders.has_led_nothing |= finding.partitions_led == 0;
+        leaders.has_failed_only_as_follower &= finding.leaders_to_replace() == 0;
+
+        let topology = &decision.snapshot.topology;
+        for (id, topic) in &topology.topics {
+            self.topics.insert(*id, &topic.name);
+        }
+        for (id, partition) in &topology.partitions {
+            match partition.leader {
+                Some(leader) if leader == broker => {
+                    leaders.led.insert(*id);
+                }
+                Some(leader)
+                    if leaders.led.contains(id)
+                        && !leaders.takeovers.last_elected.contains_key(id) =>
+                {
+                    leaders.elected_by_others.entry(*id).or_insert(leader);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn note_outcome(
+        &mut self,
+        broker: BrokerId,
+        plan: &'a Plan,
+        outcome: &'a Outcome,
+        is_own: bool,
+    ) {
+        let takeovers = &mut self.leaders.takeovers;
+        for recovery in outcome.recovered(plan) {
+            if recovery.replicas.contains(&broker) {
+                let elected = &mut takeovers.last_elected;
+                elected.insert(recovery.partition, recovery.new_leader());
+                self.recoveries.push(recovery);
+            }
+        }
+
+        if is_own {
+            takeovers.note_own_plan(broker, plan, outcome);
+        } else {
+            takeovers.note_elections(broker, plan, outcome);
+        }
+
+        // The metadata can show an election before the outcome of its plan is recorded.
+        let by_others = &mut self.leaders.elected_by_others;
+        by_others.retain(|id, _| !takeovers.chosen.contains_key(id));
+    }
+
+    fn note_other_incident(&mut self, record: &Record) {
+        if let Some(incident) = record.incident
+            && let Some(finding) = finding_of(&record.body)
+            && finding.kind.needs_failover()
+            && finding.leaders_to_replace() > 0
+        {
+            self.failed.insert(incident, finding.broker);
+        }
+    }
+
+    fn note_present(&mut self, failure: &Failure<'_>, present: PresentLeaders<'_>) {
+        let Some(now) = self.look_up(present).filter(|now| !now.is_empty()) else {
+            return;
+        };
+
+        let leaders = &mut self.leaders;
+        let failed = Some(failure.broker);
+        if failure.is_open {
+            // This node can have the record of a failover before it has the metadata.
+            let mut elected = leaders.takeovers.last_elected.iter();
+            if elected.any(|(id, last)| Some(*last) != failed && now.get(id) == Some(&failed)) {
+                return;
+            }
+
+            // Kafka can fence a broker that has failed only as a follower, and no decision need
+            // follow.
+            leaders.has_led_nothing |= now.values().all(|leader| *leader != failed);
+        }
+        leaders.present = Some(now);
+    }
+
+    /// Returns `None` unless all of the broker's partitions are known.
+    fn look_up(
+        &self,
+        present: PresentLeaders<'_>,
+    ) -> Option<BTreeMap<PartitionId, Option<BrokerId>>> {
+        let Leaders { led, takeovers, .. } = &self.leaders;
+        let ids = led.iter().chain(takeovers.chosen.keys());
+        match present {
+            PresentLeaders::Unknown => None,
+            PresentLeaders::InTopology(topology) => ids
+                .map(|id| Some((*id, topology.partitions.get(id)?.leader)))
+                .collect(),
+            PresentLeaders::InList(list) => {
+                let by_name: BTreeMap<_, _> = list
+                    .iter()
+                    .map(|view| ((view.topic.as_str(), view.partition), view.leader))
+                    .collect();
+                ids.map(|id| {
+                    Some((
+                        *id,
+                        *by_name.get(&(*self.topics.get(&id.topic)?, id.number))?,
+                    ))
+                })
+                .collect()
+            }
+        }
+    }
+
+    fn failed_successors(&self, records: &[IndexedRecord<'_>]) -> Vec<FailedSuccessor> {
+        let Leaders {
+            takeovers, present, ..
+        } = &self.leaders;
+        let mut successors: BTreeSet<&BrokerId> = takeovers.last_elected.values().collect();
+        successors.extend(takeovers.chosen.values().map(|(leader, _)| leader));
+        successors.extend(present.iter().flat_map(|now| now.values().flatten()));
+
+        let mut failed = Vec::new();
+        for (&incident, &broker) in &self.failed {
+            if successors.contains(&broker) {
+                let own = last_failure(incident, records);
+                let own: Vec<&Record> = own.into_iter().map(|(_, record)| record).collect();
+                failed.push(FailedSuccessor {
+                    incident,
+                    broker,
+                    response: response(&own),
+                });
+            }
+        }
+        failed
+    }
+
+    fn losses(&self, response: &IncidentResponse) -> Losses {
+        let leaders = &self.leaders;
+        let was_replaced = leaders.has_led_nothing && !leaders.led.is_empty();
+
+        // The plan can belong to another incident, whose records were not read.
+        let has_elected = !leaders.takeovers.chosen.is_empty() || !response.successors().is_empty();
+        let replacement = if has_elected {
+            Replacement::ByTanist
+        } else if leaders.has_failed_only_as_follower && !was_replaced {
+            Replacement::NotNeeded
+        } else if leaders.has_led_nothing {
+            Replacement::ByOthers
+        } else {
+            Replacement::NotSeen
+        };
+
+        Losses {
+            replacement,
+            recovery: RecoveryLoss::of(&self.recoveries),
+            alert: self.alert.map(str::to_owned),
+            acks_one: leaders.takeovers.loss.clone(),
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! What Tanist and people did about one failure. All functions take its records, oldest first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{IncidentResponse, Intervention, InterventionKind};
+use crate::audit::record::{Body, Record};
+use crate::basics::ids::BrokerId;
+use crate::basics::input::Reason;
+use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use crate::failover::finding_kind::FindingKind;
+use crate::failover::outcome::{JointFailover, Outcome};
+use crate::failover::plan::{Origin, Plan};
+
+/// Returns the plans that were made because of a failure, each with its outcome if there is one.
+pub(super) fn failover_plans<'a>(
+    records: &[&'a Record],
+) -> Vec<(&'a Decision, Option<&'a Outcome>)> {
+    let mut plans: Vec<(&Decision, Option<&Outcome>)> = Vec::new();
+    for &record in records {
+        match &record.body {
+            Body::Decided(decision) if decision.plan.as_ref().is_some_and(is_failover) => {
+                plans.push((decision, None));
+            }
+            // A plan that failed can run again with the same digest. Each run has its own outcome.
+            Body::Outcome(outcome) => {
+                for (decision, known) in &mut plans {
+                    if decision.plan_digest == Some(outcome.plan) {
+                        known.get_or_insert(outcome);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    plans
+}
+
+fn is_failover(plan: &Plan) -> bool {
+    matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
+}
+
+/// Returns the records up to the moment when Kafka has replaced the leaders, if Tanist had not done
+/// it before. What Tanist does later, for example after a pause, no longer helps clients.
+fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
+    let helped = records
+        .iter()
+        .position(|record| shows_leaders_replaced(record));
+    let before = helped
+        .and_then(|last| records.get(..=last))
+        .unwrap_or(records);
+    let has_worked =
+        |(_, outcome): &(_, Option<&Outcome>)| outcome.is_some_and(Outcome::has_worked);
+    if joint_failover(before).is_some() || failover_plans(before).iter().any(has_worked) {
+        records
+    } else {
+        before
+    }
+}
+
+pub(super) fn interventions(records: &[&Record]) -> Vec<Intervention> {
+    let mut origins = BTreeMap::new();
+    let mut found = Vec::new();
+    for record in records {
+        let (by, kind, digest, reason) = match &record.body {
+            Body::Decided(decision) => {
+                let (Some(plan), Some(digest)) = (&decision.plan, decision.plan_digest) else {
+                    continue;
+                };
+                origins.insert(digest, plan.origin.clone());
+                let Some(by) = plan.origin.requester() else {
+                    continue;
+                };
+                (by, InterventionKind::Requested, digest, None)
+            }
+            Body::Approved {
+                plan, by, reason, ..
+            } => (by, InterventionKind::Approved, *plan, reason.clone()),
+            Body::Rejected {
+                plan, by, reason, ..
+            } => (
+                by,
+                InterventionKind::Rejected,
+                *plan,
+                Reason::from_sentence(reason),
+            ),
+            _ => continue,
+        };
+
+        // A plan is recorded when it begins to wait, and again when it starts.
+        let intervention = Intervention {
+            by: by.clone(),
+            kind,
+            origin: origins.get(&digest).cloned(),
+            reason,
+        };
+        if !found.contains(&intervention) {
+            found.push(intervention);
+        }
+    }
+
+    found
+}
+
+fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {
+    records.iter().find_map(|record| match &record.body {
+        Body::FailedOverTogether(joint) => Some(joint),
+        _ => None,
+    })
+}
+
+fn successors(decision: &Decision, outcome: &Outcome) -> BTreeSet<BrokerId> {
+    match (&decision.plan, &decision.finding) {
+        (Some(plan), Some(finding)) => outcome.successors_of(finding.broker, plan),
+        _ => BTreeSet::new(),
+    }
+}
+
+pub(super) fn response(records: &[&Record]) -> IncidentResponse {
+    let records = until_kafka_helped(records);
+    if let Some(JointFailover { new_leaders, .. }) = joint_failover(records) {
+        return IncidentResponse::MovedLeadership {
+            new_leaders: new_leaders.clone(),
+        };
+    }
+
+    let decisions: Vec<&Decision> = records
+        .iter()
+        .filter_map(|record| decision_of(&record.body))
+        .collect();
+    let mut plans = failover_plans(records).into_iter();
+    let mut result = None;
+    while let Some((decision, outcome)) = plans.next() {
+        match (&decision.verdict, outcome) {
+            (_, Some(outcome)) if outcome.has_worked() => {
+                let mut new_leaders = successors(decision, outcome);
+                let later =
+                    plans.filter_map(|(decision, outcome)| Some(successors(decision, outcome?)));
+                new_leaders.extend(later.flatten());
+                return IncidentResponse::MovedLeadership { new_leaders };
+            }
+            (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),
+            (DecidedAction::WouldAct, None) => result = Some(IncidentResponse::WouldHaveActed),
+            (DecidedAction::AwaitApproval { .. }, None) => {
+                result = Some(IncidentResponse::AwaitedApproval)
+            }
+            (DecidedAction::Act { .. } | DecidedAction::DoNothing(_), None) => {}
+        }
+    }
+
+    // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do.
+    // That does not explain why it did nothing before.
+    let was_held = |decision: &&&Decision| {
+        matches!(
+            decision.verdict,
+            DecidedAction::DoNothing(Inaction::Held(_))
+        )
+    };
+    let about_failure = |decision: &&&Decision| {
+        decision
+            .finding
+            .as_ref()
+            .is_some_and(|finding| finding.kind.needs_failover())
+    };
+
+    let last = decisions
+        .iter()
+        .find(was_held)
+        .or(decisions.iter().rev().find(about_failure))
+        .or(decisions.first());
+    let no_action = last.and_then(|decision| match &decision.verdict {
+        DecidedAction::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
+        _ => None,
+    });
+
+    let in_other_plan = records.iter().find_map(|record| match &record.body {
+        Body::InactionRepeated {
+            why: why @ Inaction::InPlanFor(_),
+            ..
+        } => Some(IncidentResponse::NoAction(why.clone())),
+        _ => None,
+    });
+    result
+        .or(in_other_plan)
+        .or(no_action)
+        .unwrap_or(IncidentResponse::Unfinished)
+}
+
+/// Returns whether a record shows that the broker of its incident leads nothing any more.
+fn shows_leaders_replaced(record: &Record) -> bool {
+    let nothing_affected = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
+    let Some(decision) = decision_of(&record.body) else {
+        return false;
+    };
+
+    // A slow follower that has left the ISRs keeps its own partitions, and can still fail as their
+    // leader.
+    let still_leads = decision.finding.as_ref().is_some_and(|finding| {
+        finding.kind == FindingKind::SlowFollower && finding.partitions_led > 0
+    });
+    decision.verdict == nothing_affected && !still_leads
+}
+
+pub(super) fn decision_of(body: &Body) -> Option<&Decision> {
+    if let Body::Decided(decision) = body {
+        Some(decision)
+    } else {
+        None
+    }
+}

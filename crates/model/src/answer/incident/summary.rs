@@ -1,0 +1,295 @@
+//! Folds the records of an incident into one summary for each of its failures.
+
+use std::time::Duration;
+
+use super::leaders::{self, Leaders, PresentLeaders};
+use super::response::{decision_of, failover_plans, interventions, response};
+use super::{IncidentEnd, IncidentReport};
+use crate::audit::cost::CostMeter;
+use crate::audit::record::{Body, Record, Resolution, finding_of};
+use crate::audit::write_outage::WriteStop;
+use crate::basics::ids::{BrokerId, ControllerId, IncidentId, RecordIndex};
+use crate::basics::time::millis;
+use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use crate::failover::finding::Finding;
+use crate::failover::finding_kind::FindingKind;
+use crate::failover::outcome::Outcome;
+use crate::failover::review::Review;
+use crate::failover::ruling::Objection;
+
+/// A record with its number in the audit log.
+pub type IndexedRecord<'a> = (RecordIndex, &'a Record);
+
+/// All that the records say about one failure of an incident.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IncidentSummary<'a> {
+    /// The part that lists and JSON show. Its size does not grow with the cluster.
+    pub report: IncidentReport,
+    /// The finding with which the failure began.
+    pub opening: (RecordIndex, &'a Finding),
+    /// A slow follower is often the first sign of this other failure.
+    pub later_kind: Option<FindingKind>,
+    /// The failover that has worked, or else the last one that was planned.
+    pub failover: Option<(&'a Decision, Option<&'a Outcome>)>,
+    pub leaders: Leaders,
+    pub ongoing: Option<OngoingOutage>,
+    /// `None` if the incident has ended, or if the records show no obstacle.
+    pub waits_for: Option<Wait<'a>>,
+    /// The language model's first review, and its first later doubt or else its newest review.
+    pub reviews: Vec<(RecordIndex, &'a Review)>,
+}
+
+/// Writes that are still refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OngoingOutage {
+    /// In milliseconds since 1970 UTC.
+    pub since_wall_ms: u64,
+    /// How long writes had stopped before, in the same failure.
+    pub earlier: Duration,
+}
+
+/// Why Tanist does not go on with an open incident.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait<'a> {
+    Obstacle(&'a Inaction),
+    ModeIsObserve,
+    Approval(&'a Decision),
+}
+
+/// Sums up each failure of an incident, newest first. A broker can fail again before its incident
+/// ends. Returns nothing if no record opens the incident.
+///
+/// `records` come oldest first. They should include the others from that time, because plans of
+/// other incidents and recoveries can move the same partitions. `session_timeout` is Kafka's
+/// `broker.session.timeout.ms`.
+pub fn summarize<'a>(
+    id: IncidentId,
+    mut records: &[IndexedRecord<'a>],
+    mut present: PresentLeaders<'_>,
+    session_timeout: Duration,
+) -> Vec<IncidentSummary<'a>> {
+    let mut summaries: Vec<IncidentSummary<'a>> = Vec::new();
+    while let Some(mut summary) = IncidentSummary::last(id, records, present, session_timeout) {
+        if let Some(next) = summaries.last() {
+            summary.end_before(&next.report);
+        }
+
+        let earlier = records.partition_point(|(index, _)| *index < summary.opening.0);
+        records = records.get(..earlier).unwrap_or_default();
+        present = PresentLeaders::Unknown;
+        summaries.push(summary);
+    }
+    summaries
+}
+
+impl<'a> IncidentSummary<'a> {
+    /// Returns the language model's first objection.
+    pub fn doubt(&self) -> Option<&'a Review> {
+        let mut reviews = self.reviews.iter().map(|(_, review)| *review);
+        reviews.find(|review| review.is_doubt())
+    }
+
+    fn last(
+        id: IncidentId,
+        records: &[IndexedRecord<'a>],
+        present: PresentLeaders<'_>,
+        session_timeout: Duration,
+    ) -> Option<Self> {
+        let indexed = last_failure(id, records);
+        let own: Vec<&Record> = indexed.iter().map(|(_, record)| *record).collect();
+        let &(index, first) = indexed.first()?;
+        let opened = finding_of(&first.body)?;
+
+        let mut meter = CostMeter::default();
+        for record in &own {
+            meter.note(record);
+        }
+        let kind = meter.kind().unwrap_or(opened.kind);
+
+        // A failover must first wait for another controller, and no record shows for how long.
+        let mut cost = meter.cost(session_timeout);
+        if let Some(cost) = &mut cost
+            && was_active_controller(opened.broker, &own)
+        {
+            cost.in_mode_auto = None;
+        }
+
+        let end = own.iter().rev().find_map(|record| match record.body {
+            Body::IncidentClosed { resolution } => Some(IncidentEnd {
+                wall_ms: record.wall_ms,
+                resolution,
+            }),
+            _ => None,
+        });
+        let response = response(&own);
+        let failure = leaders::Failure {
+            id,
+            broker: opened.broker,
+            kind,
+            is_open: end.is_none(),
+            response: &response,
+        };
+        let (leaders, losses) = leaders::follow(&failure, records, present);
+
+        let plans = failover_plans(&own);
+        let worked = plans
+            .iter()
+            .find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
+
+        Some(Self {
+            opening: (index, opened),
+            later_kind: later_kind(kind, &own),
+            failover: worked.or(plans.last()).copied(),
+            leaders,
+            ongoing: ongoing_outage(meter.writes(), &own),
+            waits_for: wait(&own, records).filter(|_| end.is_none()),
+            reviews: reviews(&indexed),
+            report: IncidentReport {
+                id,
+                broker: opened.broker,
+                kind,
+                began_wall_ms: first.wall_ms.saturating_sub(millis(opened.unreachable_for)),
+                end,
+                partitions_led: opened.leaders_to_replace(),
+                response,
+                losses,
+                cost,
+                other_brokers: &meter.brokers - &[opened.broker].into(),
+                unseen: meter.unseen,
+                interventions: interventions(&own),
+            },
+        })
+    }
+
+    /// Notes that the broker had recovered before it failed again.
+    fn end_before(&mut self, next: &IncidentReport) {
+        self.report.end.get_or_insert(IncidentEnd {
+            wall_ms: next.began_wall_ms,
+            resolution: Resolution::Recovered,
+        });
+        if let Some(cost) = &mut self.report.cost
+            && let WriteStop::Ongoing(time) = cost.writes
+        {
+            cost.writes = WriteStop::AtLeast(time);
+        }
+
+        self.ongoing = None;
+        self.waits_for = None;
+        self.leaders.failed_too.clear();
+    }
+}
+
+/// Returns the records of an incident from the beginning of its last failure on.
+pub(super) fn last_failure<'a>(
+    id: IncidentId,
+    records: &[IndexedRecord<'a>],
+) -> Vec<IndexedRecord<'a>> {
+    let mut own = records.to_vec();
+    own.retain(|(_, record)| record.incident == Some(id));
+    let start = own.iter().rposition(|(_, record)| {
+        matches!(record.body, Body::IncidentOpened(_) | Body::FailedAgain(_))
+    });
+    own.split_off(start.unwrap_or(own.len()))
+}
+
+/// Returns whether a broker was also Kafka's active controller. It has the same ID in both roles.
+fn was_active_controller(broker: BrokerId, records: &[&Record]) -> bool {
+    let first = records.iter().find_map(|record| decision_of(&record.body));
+    first.is_some_and(|decision| decision.snapshot.controller == Some(ControllerId(broker.0)))
+}
+
+fn later_kind(first: FindingKind, own: &[&Record]) -> Option<FindingKind> {
+    let latest = own.iter().rev().find_map(|record| match &record.body {
+        Body::Decided(decision) => decision.finding.as_ref(),
+        body => finding_of(body),
+    })?;
+    (first == FindingKind::SlowFollower && latest.kind != first).then_some(latest.kind)
+}
+
+fn ongoing_outage(writes: WriteStop, own: &[&Record]) -> Option<OngoingOutage> {
+    let WriteStop::Ongoing(total) = writes else {
+        return None;
+    };
+
+    own.iter().rev().find_map(|record| match &record.body {
+        Body::WriteOutage(outage) => Some(OngoingOutage {
+            since_wall_ms: outage.span_ms(record.wall_ms).0,
+            earlier: total.saturating_sub(outage.lasted),
+        }),
+        _ => None,
+    })
+}
+
+fn reviews<'a>(own: &[IndexedRecord<'a>]) -> Vec<(RecordIndex, &'a Review)> {
+    let mut all = own
+        .iter()
+        .filter_map(|&(index, record)| match &record.body {
+            Body::Review(review) => Some((index, review.as_ref())),
+            _ => None,
+        });
+    let first = all.next();
+    let doubt = all.clone().find(|(_, review)| review.is_doubt());
+    first.into_iter().chain(doubt.or(all.next_back())).collect()
+}
+
+fn wait<'a>(own: &[&'a Record], records: &[IndexedRecord<'_>]) -> Option<Wait<'a>> {
+    if let Some(decision) = pending_failback(own) {
+        return Some(Wait::Approval(decision));
+    }
+
+    let obstacle = |why: &'a Inaction| {
+        (*why != Inaction::NoPlan(NoPlan::NothingAffected)).then_some(Wait::Obstacle(why))
+    };
+    for &record in own.iter().rev() {
+        match &record.body {
+            Body::Decided(decision) if !waited_for_ended_plan(decision, records) => {
+                return match &decision.verdict {
+                    DecidedAction::Act { .. } => None,
+                    DecidedAction::DoNothing(why) => obstacle(why),
+                    DecidedAction::WouldAct => Some(Wait::ModeIsObserve),
+                    DecidedAction::AwaitApproval { .. } => Some(Wait::Approval(decision)),
+                };
+            }
+            // A failback that waits has no plan to decide about.
+            Body::InactionRepeated {
+                why: why @ Inaction::NoPlan(_),
+                ..
+            } => return obstacle(why),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Returns the failback or undo that waits for a person. Obstacles that were recorded after it can
+/// have ended without a record.
+fn pending_failback<'a>(own: &[&'a Record]) -> Option<&'a Decision> {
+    let mut pending: Option<&Decision> = None;
+    for &record in own {
+        match &record.body {
+            Body::Decided(decision) => match decision.verdict {
+                DecidedAction::AwaitApproval { .. } => pending = Some(decision),
+                DecidedAction::Act { .. } => pending = None,
+                DecidedAction::WouldAct | DecidedAction::DoNothing(_) => {}
+            },
+            Body::Withdrawn { plan, .. } | Body::Rejected { plan, .. } => {
+                pending = pending.filter(|decision| decision.plan_digest != Some(*plan));
+            }
+            _ => {}
+        }
+    }
+    pending.filter(|decision| decision.finding.is_none())
+}
+
+/// Returns whether only another plan held a decision back, and has ended since. The decision before
+/// it then applies again, without a new record.
+fn waited_for_ended_plan(decision: &Decision, records: &[IndexedRecord<'_>]) -> bool {
+    let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict else {
+        return false;
+    };
+
+    matches!(objections.as_slice(), [Objection::PlanInFlight(_)])
+        && records.iter().any(|(_, record)| {
+            matches!(record.body, Body::Outcome(_)) && record.at >= decision.snapshot.taken_at
+        })
+}

@@ -1,0 +1,133 @@
+//! Who took over from a failed broker, why, and what that has cost producers with acks=1.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::basics::ids::{BrokerId, PartitionId};
+use crate::failover::outcome::{Outcome, StepStatus};
+use crate::failover::plan::{Plan, Reasons, RecordsAtRisk, WinReason};
+use crate::kafka::topology::{PartitionSet, Topology};
+
+/// What Tanist's plans have done to the partitions of one failed broker. The Raft leader keeps this
+/// part of a summary for its alerts, because it cannot read the audit log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Takeovers {
+    /// Who took each partition over, and why. Without a reason, the load has decided.
+    pub chosen: BTreeMap<PartitionId, (BrokerId, Option<WinReason>)>,
+    /// Whom Tanist has elected last for these partitions.
+    pub last_elected: BTreeMap<PartitionId, BrokerId>,
+    pub loss: AcksOneLoss,
+}
+
+/// What plans have counted. Records that only the failed broker had are lost in addition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AcksOneLoss {
+    /// What the failovers and failbacks have deleted together.
+    pub deleted: Option<RecordsAtRisk>,
+    /// Records that a follower had, but not the new leader.
+    pub records_given_up: u64,
+}
+
+impl AcksOneLoss {
+    fn note_deleted(&mut self, loss: &RecordsAtRisk) {
+        let all = [self.deleted.as_ref(), Some(loss)].into_iter().flatten();
+        self.deleted = Some(RecordsAtRisk {
+            partitions: all.clone().flat_map(|one| one.partitions.iter()).collect(),
+            records: all
+                .filter_map(|one| one.records)
+                .reduce(u64::saturating_add),
+        });
+    }
+}
+
+impl Takeovers {
+    /// Adds a plan from the incident of `broker`.
+    pub fn note_own_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+        if outcome.changed_nothing() {
+            return;
+        }
+
+        self.note_elections(broker, plan, outcome);
+        if let Some(loss) = outcome.loss(plan) {
+            self.loss.note_deleted(loss);
+        }
+    }
+
+    pub(super) fn note_elections(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+        let is_failover = plan.failed_brokers().any(|(failed, _)| failed == broker);
+        let mut taken = BTreeMap::new();
+        for (id, from, to) in elections(plan, outcome) {
+            if is_failover && from == Some(broker) {
+                taken.insert(id, (to, None));
+                self.last_elected.insert(id, to);
+            } else if let Some(leader) = self.last_elected.get_mut(&id) {
+                *leader = to;
+            }
+        }
+
+        let reasons = Reasons::new(&plan.choices);
+        for choice in &plan.choices {
+            let mut is_carried_out = false;
+            let reason = reasons.other_than_load(choice);
+            for id in choice.partitions.iter() {
+                if let Some((_, why)) = taken.get_mut(&id) {
+                    *why = reason;
+                    is_carried_out = true;
+                }
+            }
+            if is_carried_out {
+                let given_up = &mut self.loss.records_given_up;
+                *given_up = given_up.saturating_add(choice.records_given_up);
+            }
+        }
+        self.chosen.extend(taken);
+    }
+
+    /// Forgets the partitions that have returned to the broker, because they need a new takeover.
+    pub(super) fn note_new_failure(&mut self, broker: BrokerId) {
+        self.last_elected.retain(|_, leader| *leader != broker);
+        self.chosen
+            .retain(|id, _| self.last_elected.contains_key(id));
+    }
+
+    /// Returns the partitions that were taken over or have lost records.
+    pub fn partitions(&self) -> PartitionSet {
+        let with_loss = self
+            .loss
+            .deleted
+            .iter()
+            .flat_map(|loss| loss.partitions.iter());
+        self.chosen.keys().copied().chain(with_loss).collect()
+    }
+
+    /// Returns whether brokers have taken over, and all of them still lead these partitions.
+    pub fn are_current(&self, topology: &Topology) -> bool {
+        !self.chosen.is_empty()
+            && self.chosen.iter().all(|(id, (leader, _))| {
+                topology
+                    .partitions
+                    .get(id)
+                    .is_some_and(|partition| partition.leader == Some(*leader))
+            })
+    }
+}
+
+/// Returns each partition that a plan has given another leader, with the old and the new one.
+fn elections(plan: &Plan, outcome: &Outcome) -> Vec<(PartitionId, Option<BrokerId>, BrokerId)> {
+    let mut elections = Vec::new();
+    for result in &outcome.steps {
+        if let StepStatus::Done { applied, .. } = &result.status
+            && let Some(step) = plan.steps.iter().find(|step| step.number == result.step)
+        {
+            for moved in step.action.moves() {
+                if moved.leader != Some(moved.new_leader) {
+                    let done = moved.partitions.iter().filter(|id| applied.contains(id));
+                    elections.extend(done.map(|id| (id, moved.leader, moved.new_leader)));
+                }
+            }
+        }
+    }
+    elections
+}

@@ -1,0 +1,112 @@
+//! Why a candidate has won, read back from the recorded scores.
+
+use std::collections::BTreeMap;
+
+use super::choice::{FailedRack, Lag, LeaderChoice, Promotion, Score};
+use crate::basics::ids::BrokerId;
+
+/// Why the chosen broker has won.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WinReason {
+    OnlyCandidate,
+    /// The drawback of the next best candidate.
+    BetterThan(BrokerId, Drawback),
+}
+
+/// Why an eligible candidate has lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Drawback {
+    /// Its promotion, which is worse than the winner's.
+    Promotion(Promotion),
+    FailingRack,
+    /// `None` if its lag was not recorded.
+    Behind(Option<LargestLag>),
+    UnknownLogEnd,
+    /// Both were suspected, and the replica list has decided.
+    AlsoSuspected,
+    FailedRecently,
+    RackOfFailedBroker,
+    Load {
+        loser: Score,
+        winner: Score,
+    },
+    Tie,
+}
+
+/// How far a broker is behind in the partitions of one plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct LargestLag {
+    pub records: u64,
+    /// In how many partitions it is behind.
+    pub partitions: usize,
+}
+
+/// The reasons of one plan. Each broker has one lag in all of them, so that partitions with the
+/// same drawback get the same reason.
+pub struct Reasons {
+    behind: BTreeMap<BrokerId, LargestLag>,
+}
+
+impl Reasons {
+    pub fn new(choices: &[LeaderChoice]) -> Self {
+        let mut behind: BTreeMap<_, LargestLag> = BTreeMap::new();
+        for choice in choices {
+            for candidate in &choice.candidates {
+                if candidate
+                    .score()
+                    .is_some_and(|score| score.lag == Lag::Behind)
+                    && let Some(records) = candidate.lag_records_max
+                {
+                    let largest = behind.entry(candidate.broker).or_default();
+                    largest.records = records.max(largest.records);
+                    largest.partitions += choice.partitions.len();
+                }
+            }
+        }
+        Self { behind }
+    }
+
+    /// Returns why the chosen broker has won. `None` if only the load has decided, or nothing.
+    pub fn other_than_load(&self, choice: &LeaderChoice) -> Option<WinReason> {
+        let Some(loser) = choice.next_best() else {
+            return Some(WinReason::OnlyCandidate);
+        };
+        match self.drawback(choice, loser)? {
+            Drawback::Load { .. } | Drawback::Tie => None,
+            other => Some(WinReason::BetterThan(loser, other)),
+        }
+    }
+
+    /// Returns the first difference to the chosen broker, in the order of [`Score::key`]. `None`
+    /// unless both have a score.
+    pub fn drawback(&self, choice: &LeaderChoice, broker: BrokerId) -> Option<Drawback> {
+        let winner = choice.candidate(choice.chosen?)?.score()?;
+        let loser = choice.candidate(broker)?.score()?;
+
+        Some(if loser.promotion != winner.promotion {
+            Drawback::Promotion(loser.promotion)
+        } else if loser.standing() != winner.standing() {
+            Drawback::FailingRack
+        } else if loser.lag != winner.lag {
+            match loser.lag {
+                Lag::WithinNoise | Lag::Behind => {
+                    Drawback::Behind(self.behind.get(&broker).copied())
+                }
+                Lag::Unknown => Drawback::UnknownLogEnd,
+            }
+        } else if loser.promotion == Promotion::LastResort {
+            Drawback::AlsoSuspected
+        } else if loser.has_failed_recently != winner.has_failed_recently {
+            Drawback::FailedRecently
+        } else if loser.shares_failed_rack == FailedRack::Yes
+            && winner.shares_failed_rack == FailedRack::No
+            && loser.rack_permille > winner.rack_permille
+        {
+            Drawback::RackOfFailedBroker
+        } else if loser.weighted_permille != winner.weighted_permille {
+            Drawback::Load { loser, winner }
+        } else {
+            Drawback::Tie
+        })
+    }
+}
