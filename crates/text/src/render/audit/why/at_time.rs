@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tanist_model::answer::incident::{PresentLeaders, summarize};
 use tanist_model::audit::record::{Body, PauseFile, Record};
 use tanist_model::basics::ids::{IncidentId, NodeId, RecordIndex};
 use tanist_model::failover::decision::{DecidedAction, Inaction};
-use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::finding::Finding;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::operator::notification::Notification;
 
@@ -26,17 +27,12 @@ struct StateAtTime<'a> {
     mode: Option<(RecordIndex, String)>,
     /// Nodes that were paused by a file.
     pause_files: BTreeMap<NodeId, (RecordIndex, PauseFile)>,
-    /// The incidents that were open at any time in the minute.
-    incidents: BTreeMap<IncidentId, OpenIncident<'a>>,
+    /// The incidents that were open at any time in the minute, each with the decision that explains
+    /// what Tanist did about it.
+    incidents: BTreeMap<IncidentId, Option<(RecordIndex, &'a Record)>>,
     last_record: Option<&'a (RecordIndex, Record)>,
     /// The first record after the minute.
     next_record: Option<&'a (RecordIndex, Record)>,
-}
-
-/// An open incident and the decision that explains what Tanist did about it.
-struct OpenIncident<'a> {
-    finding: (RecordIndex, &'a Record),
-    decided: Option<(RecordIndex, &'a Record)>,
 }
 
 /// Says what Tanist did about each incident in the minute that begins at `at`, and why. The other
@@ -62,8 +58,28 @@ pub(super) fn explain(
         reply.add_line(format!("{minute}, {why}"));
     }
 
-    for (incident, open) in &then.incidents {
-        explain_open_incident(*incident, open, &minute, &then.names, reply);
+    let until = records.iter().map(|(index, record)| (*index, record));
+    let until = Vec::from_iter(
+        until.take_while(|(_, record)| record.wall_ms < at.saturating_add(MINUTE_MS)),
+    );
+    for (incident, decided) in &then.incidents {
+        explain_decision(*incident, *decided, &minute, &then.names, reply);
+
+        let failures = summarize(
+            *incident,
+            &until,
+            PresentLeaders::Unknown,
+            reply.session_timeout,
+        );
+        if let Some(summary) = failures.first() {
+            // Later findings count only the partitions that the broker still leads.
+            let (index, opening) = summary.opening;
+            let cause = Finding {
+                kind: summary.later_kind.unwrap_or(summary.report.kind),
+                ..opening.clone()
+            };
+            reply.add_cited(index, format!("  {}", sentences::finding(&cause)));
+        }
     }
 
     explain_pause_and_mode(&then, reply);
@@ -175,22 +191,7 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
         }
         Body::IncidentOpened(_) => {
             let incident = record.incident.unwrap_or(IncidentId(index.0));
-            then.incidents.insert(
-                incident,
-                OpenIncident {
-                    finding: (index, record),
-                    decided: None,
-                },
-            );
-        }
-        // That the broker starts again does not explain the incident.
-        Body::IncidentReclassified { to, .. } if to.kind != FindingKind::BrokerRecovering => {
-            if let Some(open) = record
-                .incident
-                .and_then(|incident| then.incidents.get_mut(&incident))
-            {
-                open.finding = (index, record);
-            }
+            then.incidents.insert(incident, None);
         }
         Body::IncidentClosed { .. } if record.wall_ms < at => {
             if let Some(incident_id) = record.incident {
@@ -198,17 +199,16 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
             }
         }
         Body::Decided(_) => {
-            if let Some(open) = record
+            if let Some(decided) = record
                 .incident
                 .and_then(|incident| then.incidents.get_mut(&incident))
             {
                 // After a plan, Tanist often finds nothing more to do. The plan is the better
                 // answer.
-                let has_acted = open
-                    .decided
+                let has_acted = decided
                     .is_some_and(|(_, earlier)| at <= earlier.wall_ms && is_plan_sent(earlier));
                 if !has_acted || is_plan_sent(record) {
-                    open.decided = Some((index, record));
+                    *decided = Some((index, record));
                 }
             }
         }
@@ -264,23 +264,22 @@ fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) 
     }
 }
 
-/// Says what Tanist did about an incident, with the finding and the objections.
-fn explain_open_incident(
+/// Says what Tanist did about an incident, with the objections.
+fn explain_decision(
     incident: IncidentId,
-    open: &OpenIncident<'_>,
+    decided: Option<(RecordIndex, &Record)>,
     minute: &str,
     names: &TopicNames,
     reply: &mut ExplanationDraft,
 ) {
-    let decision = open.decided.and_then(|(index, record)| match &record.body {
+    let decision = decided.and_then(|(index, record)| match &record.body {
         Body::Decided(decision) => Some((index, record.wall_ms, decision)),
         _ => None,
     });
     let Some((index, decided_at, decision)) = decision else {
-        reply.add_line(format!(
+        return reply.add_line(format!(
             "{minute}, Tanist had not decided yet about {incident}"
         ));
-        return explain_finding(open.finding.0, open.finding.1, reply);
     };
 
     let no_action = format!("Tanist did not act on {incident}");
@@ -311,16 +310,6 @@ fn explain_open_incident(
                 sentences::objection(one, names)
             ));
         }
-    }
-
-    explain_finding(open.finding.0, open.finding.1, reply);
-}
-
-fn explain_finding(index: RecordIndex, record: &Record, reply: &mut ExplanationDraft) {
-    if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } =
-        &record.body
-    {
-        reply.add_cited(index, format!("  {}", sentences::finding(finding)));
     }
 }
 
