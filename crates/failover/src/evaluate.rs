@@ -11,7 +11,7 @@ use super::together::group;
 use super::votes::count_votes;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::copying::BlockingFollowers;
-use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Plan, PlanDigest};
@@ -318,11 +318,30 @@ pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
         }
         PlanningResult::NoPlan(_) | PlanningResult::Plan(_) => {
             let mut partitions = partitions_of(&evaluated.depends_on, &snapshot.topology);
+            partitions.extend(left_to_kafka(snapshot, evaluated));
             partitions.retain(|id| !snapshot.topology_scope.postpones(id));
             partitions
         }
     };
     retain_partitions(snapshot, needed)
+}
+
+/// Returns the partitions of a broker that Kafka has replaced without Tanist. No decision depends
+/// on them, but only they tell the audit log who took over.
+fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<PartitionId> {
+    let broker = evaluated.finding.broker;
+    let is_over = matches!(
+        evaluated.planned,
+        PlanningResult::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected))
+    );
+    let outage = snapshot.outage(broker);
+    if !is_over || outage.is_none_or(|outage| !outage.moved_away.is_empty()) {
+        return Vec::new();
+    }
+
+    let all = snapshot.topology.partitions.iter();
+    let hosted = all.filter(|(_, partition)| partition.replicas.contains(&broker));
+    hosted.map(|(id, _)| *id).collect()
 }
 
 /// Like [`prune`], but for a plan without a finding, such as a failback. Keeps the partitions in
