@@ -135,6 +135,9 @@ impl IncidentMemory {
     ) {
         if !outcome.changed_nothing() {
             self.note_last_plan(now, plan, outcome);
+            if let Some(inaction) = &mut self.inaction {
+                inaction.count_from(now);
+            }
         }
 
         let origin = &plan.origin;
@@ -198,8 +201,9 @@ pub(super) struct InactionLog {
     reason: Inaction,
     reason_since: Timestamp,
     last_round_at: Timestamp,
-    /// How many rounds no record covers yet.
+    /// How many rounds no record covers yet, and since when. Rounds before a plan do not count.
     rounds_unwritten: u64,
+    unwritten_since: Timestamp,
     /// When the last record was written, and when the last one with a new reason.
     written_at: Timestamp,
     changed_at: Timestamp,
@@ -227,6 +231,7 @@ impl InactionLog {
             reason_since: now,
             last_round_at: now,
             rounds_unwritten: 0,
+            unwritten_since: now,
             written_at: now,
             changed_at: now,
             written_reasons: Vec::new(),
@@ -257,7 +262,7 @@ impl InactionLog {
             self.written_reasons
                 .retain(|written| !written.same_kind(why));
             self.written_reasons.push(why.clone());
-            self.rounds_unwritten = 0;
+            self.count_from(now);
             self.written_at = now;
             self.changed_at = now;
             return InactionUpdate::New;
@@ -269,11 +274,16 @@ impl InactionLog {
 
         let update = InactionUpdate::Ongoing {
             rounds: self.rounds_unwritten,
-            lasted: now.since(self.written_at),
+            lasted: now.since(self.unwritten_since),
         };
-        self.rounds_unwritten = 0;
+        self.count_from(now);
         self.written_at = now;
         update
+    }
+
+    fn count_from(&mut self, now: Timestamp) {
+        self.rounds_unwritten = 0;
+        self.unwritten_since = now;
     }
 
     fn repeat_at(&self) -> Timestamp {
@@ -297,7 +307,7 @@ impl InactionLog {
 
     /// Returns the record for the rounds since the last one, when the incident is closed.
     pub(super) fn last_record(self) -> Option<Body> {
-        let duration = self.last_round_at.since(self.written_at);
+        let duration = self.last_round_at.since(self.unwritten_since);
         if self.rounds_unwritten <= 1 || duration < UNWRITTEN_MIN {
             return None;
         }
@@ -398,5 +408,22 @@ mod tests {
             InactionUpdate::New
         );
         assert_eq!(log.last_record(), None);
+    }
+
+    #[test]
+    fn time_without_action_begins_after_the_last_plan() {
+        let mut log = InactionLog::new(after(0), &ONE);
+        log.record_round(after(0), &ONE, false);
+        log.record_round(after(250), &ONE, true);
+
+        log.count_from(after(16_000));
+        log.record_round(after(17_000), &ONE, true);
+        log.record_round(after(19_000), &ONE, true);
+        let expected = Body::InactionRepeated {
+            why: ONE,
+            rounds: 2,
+            duration: Duration::from_secs(3),
+        };
+        assert_eq!(log.last_record(), Some(expected));
     }
 }
