@@ -247,8 +247,9 @@ fn answers(story: &IncidentStory) -> Markup {
 
 /// Compares the failover with what Kafka does alone, and shows each stage on an enlarged scale.
 fn race(story: &IncidentStory) -> Markup {
+    let nothing = html! { div id="race" hidden {} };
     let Some(cost) = story.report.cost else {
-        return html! { div id="race" hidden {} };
+        return nothing;
     };
     let (name, with, gain) = match story.report.response {
         IncidentResponse::MovedLeadership { .. } => {
@@ -263,16 +264,21 @@ fn race(story: &IncidentStory) -> Markup {
     } else {
         gain
     };
+
+    // If replicas are missing, Tanist is no better.
+    let alone = cost.kafka_alone.filter(|_| cost.beyond_help == 0);
+    let has_totals = alone.is_some() || with.is_some();
+    if !has_totals && story.stages.is_empty() {
+        return nothing;
+    }
+
     let scale = Scale::of(&[cost.kafka_alone, with.map(Outage::About)]);
     html! {
         figure.race id="race" aria-label="From the last sign of life until writes work" {
-            (scale.axis())
-            // If replicas are missing, Tanist is no better.
-            @if let (Some(alone), 0) = (cost.kafka_alone, cost.beyond_help) {
-                (kafka_alone(alone, story.session_timeout, &scale))
-            }
+            @if has_totals { (scale.axis()) }
+            @if let Some(alone) = alone { (kafka_alone(alone, story.session_timeout, &scale)) }
             @if let Some(with) = with { (with_tanist(name, &story.stages, with, gain, &scale)) }
-            @if !story.stages.is_empty() { (stages(&story.stages, &scale)) }
+            @if !story.stages.is_empty() { (stages(&story.stages, has_totals.then_some(&scale))) }
         }
     }
 }
@@ -353,7 +359,7 @@ fn with_tanist(
 }
 
 /// Each stage of the failover, with the time that passed before it.
-fn stages(stages: &[Stage], totals: &Scale) -> Markup {
+fn stages(stages: &[Stage], totals: Option<&Scale>) -> Markup {
     let last = stages.last().map(|stage| stage.after).unwrap_or_default();
     let scale = Scale::of(&[Some(Outage::About(last))]);
     let begins = stages.iter().scan(Duration::ZERO, |before, stage| {
@@ -361,13 +367,12 @@ fn stages(stages: &[Stage], totals: &Scale) -> Markup {
     });
 
     // The wedge shows which part of the upper scale is enlarged.
-    let wedge = format!(
-        "M0 0H{}L100 10H0z",
-        totals.tenths(scale.step.saturating_mul(COLUMNS)) / 10
-    );
+    let enlarged = totals.map(|totals| totals.tenths(scale.step.saturating_mul(COLUMNS)) / 10);
     html! {
-        svg.lens viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true" {
-            path d=(wedge) {}
+        @if let Some(percent) = enlarged {
+            svg.lens viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true" {
+                path d={ "M0 0H" (percent) "L100 10H0z" } {}
+            }
         }
         (scale.axis())
         ol {
