@@ -72,7 +72,18 @@ pub enum DecidedAction {
 }
 
 /// Why Tanist does not act.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug,
+    Clone,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Inaction {
     /// The finding needs no action, for example because the broker is restarting.
@@ -96,6 +107,14 @@ pub enum Inaction {
 }
 
 impl Inaction {
+    /// Returns the kind of the reason as one word, without its data.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::NoPlan(why) => why.into(),
+            other => other.into(),
+        }
+    }
+
     /// Returns `true` if two reasons differ only in numbers that change all the time, such as ages.
     pub fn same_kind(&self, other: &Self) -> bool {
         match (self, other) {
@@ -169,7 +188,18 @@ impl Inaction {
 }
 
 /// Why the planner has made no plan.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug,
+    Clone,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum NoPlan {
     /// A failover would change nothing. The broker may still lead: a slow follower keeps its

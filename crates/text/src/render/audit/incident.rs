@@ -1,7 +1,7 @@
 //! The story of an incident in parts, for the web page and for reports: the result, each stage with
 //! its time, the votes, the plan, the candidates and all records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_model::answer::audit::AuditEntry;
@@ -13,12 +13,13 @@ use tanist_model::answer::incident::{
 use tanist_model::audit::cost::{Cost, silence_before};
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{NodeId, RecordIndex};
-use tanist_model::failover::decision::{Decision, Inaction};
+use tanist_model::failover::decision::{Decision, Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::{FailoverStage, Outcome, TimelineEntry};
 use tanist_model::failover::plan::{Origin, PlanDigest};
 use tanist_model::failover::review::Review;
+use tanist_model::failover::ruling::Objection;
 
 use super::cost::{cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text};
 use super::first_answers::FirstAnswers;
@@ -231,17 +232,13 @@ pub fn response_text(report: &IncidentReport) -> String {
         },
         IncidentResponse::AwaitedApproval => "needed approval".to_owned(),
         IncidentResponse::NoAction(Inaction::Held(objections)) => {
-            format!(
-                "held: {}",
-                join_and(sentences::objections(objections, &TopicNames::default()))
-            )
+            let names: BTreeSet<&str> = objections.iter().map(Objection::name).collect();
+            format!("held: {}", join_commas(names))
         }
-        IncidentResponse::NoAction(why) => {
-            format!(
-                "no action: {}",
-                sentences::inaction(why, &TopicNames::default()).plain()
-            )
-        }
+        IncidentResponse::NoAction(
+            Inaction::NoPlan(NoPlan::NothingAffected) | Inaction::NothingToDo(_),
+        ) => "nothing to do".to_owned(),
+        IncidentResponse::NoAction(why) => format!("no action: {}", why.name()),
         IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
         IncidentResponse::Unfinished => "not finished".to_owned(),
     }
