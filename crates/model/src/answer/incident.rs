@@ -169,6 +169,13 @@ pub struct Losses {
     pub acks_one: AcksOneLoss,
 }
 
+impl Losses {
+    /// Returns whether a record shows a loss, or an election that can have had one with acks=all.
+    pub fn are_known(&self) -> bool {
+        self.recovery.is_some() || self.alert.is_some() || self.acks_one != AcksOneLoss::default()
+    }
+}
+
 /// Whether other brokers lead in place of the failed one. Only that can lose records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

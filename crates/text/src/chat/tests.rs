@@ -263,10 +263,8 @@ fn sentences_about_tanist_are_understood() {
             "why was b2 chosen for orders-7?",
             "tanist why b2 partition orders-7",
         ),
-        (
-            "did we lose any data?",
-            "? tanist status | tanist report --since 1d",
-        ),
+        ("did we lose any data?", "tanist report --since 7d"),
+        ("Did we lose any messages?", "tanist report --since 7d"),
         (
             "orders-7 is offline, what do I do?",
             "tanist why partition orders-7",

@@ -22,7 +22,7 @@ use tanist_model::failover::review::Review;
 use tanist_model::failover::ruling::Objection;
 
 use super::cost::{cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text};
-use super::first_answers::FirstAnswers;
+use super::first_answers::{FirstAnswers, losses_text};
 use super::history::{record_with_names, subjects, summary, unknown_period};
 use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use crate::render::failover::review::{cited_facts, outcome as review_outcome, review_lines};
@@ -521,6 +521,9 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
     }
 
     text.push(&format!("\n{}\n", table_text(&table)));
+    for line in losses(&view.incidents) {
+        text.push(&wrap(&line, style));
+    }
     if view.has_more {
         text.push(&wrap(
             "There are more incidents: choose a shorter time.",
@@ -550,6 +553,35 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
     }
 
     text
+}
+
+/// Names each incident with a known loss, and sums up the others.
+fn losses(failures: &[IncidentReport]) -> Vec<String> {
+    // The newest failure of an incident has all its losses.
+    let mut seen = BTreeSet::new();
+    let incidents = failures.iter().filter(|failure| seen.insert(failure.id));
+    let (lossy, others): (Vec<_>, Vec<_>) = incidents.partition(|one| one.losses.are_known());
+
+    let mut lines = Vec::new();
+    for one in &lossy {
+        lines.push(format!(
+            "Records lost in {}? {}",
+            one.id,
+            losses_text(one, &TopicNames::default())
+        ));
+    }
+    if !others.is_empty() {
+        let which = if lossy.is_empty() {
+            "these"
+        } else {
+            "the other"
+        };
+        lines.push(format!(
+            "Records lost in {which} incidents? Tanist has recorded no loss. With acks=1, any \
+             that only a replaced leader had are lost; their number is not known."
+        ));
+    }
+    lines
 }
 
 /// Lists the pages. They also show refused writes, and outages in which no broker failed.
