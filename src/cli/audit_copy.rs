@@ -1,4 +1,4 @@
-//! `tanist audit verify PATH` and `tanist audit export FOLDER`, which need no running node.
+//! `tanist audit verify PATH` and `tanist audit export PATH`, which need no running node.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -6,16 +6,17 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use serde_json::json;
 
-use super::backup;
 use super::export_range::{ExportRange, marked_header};
 use super::input_file::InputFile;
+use super::{audit_export, backup};
 use crate::adapters::store::audit::{export_folder, verify_folder};
 use crate::command_language::arguments::ExportPart;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::node::data_dir::TemporaryFolder;
-use tanist_model::audit::export::verify_export;
+use tanist_model::audit::export::{ExportHeader, from_line, gap_from_line, verify_export};
 use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::RecordIndex;
 use tanist_text::render;
 
 const WITHOUT_HEAD: &str = "To notice a rewritten log or missing records at its end, add --head \
@@ -103,12 +104,24 @@ fn check_backup(file: &mut InputFile, head: Option<ChainHead>) -> io::Result<(bo
     Ok((check.is_good(), format!("{check}. {}", summary.trim_end())))
 }
 
-/// Writes the records of a stopped node, as a running node would export them.
+/// Writes the records of a stopped node or of an export, as a running node would export them.
 pub(super) fn export(
     path: &Path,
     part: ExportPart,
     out: &mut impl Write,
 ) -> anyhow::Result<ExitStatus> {
+    if !path.is_dir() {
+        let mut file = InputFile::open(path, &std::env::temp_dir())?;
+        let (header, _) = audit_export::verify(&mut file, path)?;
+        let range = ExportRange::scan(part, || lines_from(&mut file, header.clone(), part.from))?;
+        return write_range(
+            lines_from(&mut file, header, range.first)?,
+            range,
+            part,
+            out,
+        );
+    }
+
     let open = |copy: &TemporaryFolder, from| {
         export_folder(&audit_folder(path), &copy.0, from).with_context(|| {
             format!(
@@ -117,13 +130,44 @@ pub(super) fn export(
             )
         })
     };
-    let mut range = {
+    let range = {
         let copy = folder_for_copy();
         ExportRange::scan(part, || open(&copy, part.from))?
     };
 
     let copy = folder_for_copy();
-    for (place, line) in open(&copy, range.first)?.enumerate() {
+    write_range(open(&copy, range.first)?, range, part, out)
+}
+
+/// Returns the lines of a verified export from a record on, with the header that they need.
+fn lines_from(
+    file: &mut InputFile,
+    mut header: ExportHeader,
+    from: RecordIndex,
+) -> anyhow::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
+    let mut lines = file.lines()?.skip(1).peekable();
+    while let Some(Ok(line)) = lines.peek() {
+        let end = match gap_from_line(line) {
+            Some(gap) => gap.end,
+            None => from_line(line)?.head(),
+        };
+        if end.index >= from {
+            break;
+        }
+
+        header.after = end;
+        lines.next();
+    }
+    Ok(std::iter::once(Ok(header.to_line()?)).chain(lines))
+}
+
+fn write_range(
+    lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+    mut range: ExportRange,
+    part: ExportPart,
+    out: &mut impl Write,
+) -> anyhow::Result<ExitStatus> {
+    for (place, line) in lines.enumerate() {
         let mut line = line.context("the export is incomplete: use another node")?;
         if place == 0 {
             line = marked_header(line, part)?;

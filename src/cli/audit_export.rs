@@ -1,4 +1,4 @@
-//! Answers `audit list`, `audit show`, `why` and `replay` from an export, without a node.
+//! Answers `audit list`, `audit show`, `why`, `report` and `replay` from an export, without a node.
 //!
 //! The records go into a temporary audit log, so that the code of a node gives the answers.
 
@@ -17,7 +17,7 @@ use crate::command_language::arguments::Query;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent;
-use crate::node::answers::history_reader::HistoryReader;
+use crate::node::answers::history_reader::{HistoryReader, history_unavailable};
 use crate::node::data_dir::TemporaryFolder;
 use crate::node::node_clock::NodeClock;
 use crate::node::services::history::new_record;
@@ -31,6 +31,7 @@ use tanist_model::audit::record::Record;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, NodeId, Term};
+use tanist_model::basics::moment::Period;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
 
@@ -93,7 +94,10 @@ pub(super) async fn ask(
 }
 
 /// Returns the header and the last record. Answers from changed evidence would prove nothing.
-fn verify(input: &mut InputFile, file: &Path) -> anyhow::Result<(ExportHeader, ChainHead)> {
+pub(super) fn verify(
+    input: &mut InputFile,
+    file: &Path,
+) -> anyhow::Result<(ExportHeader, ChainHead)> {
     let file = file.display();
     let check = verify_export(input.lines()?, None)
         .with_context(|| format!("cannot read {file}: check the path"))?;
@@ -110,6 +114,8 @@ struct Export {
     reader: HistoryReader,
     /// Stands for the records before a part, because a store must begin with record 1.
     left_out: AuditGap,
+    /// When the last record was written, in milliseconds since 1970 UTC.
+    last_wall_ms: u64,
 }
 
 impl Export {
@@ -142,9 +148,18 @@ impl Export {
         let after_header = input.lines()?.skip(1);
         copy_records(after_header, head, &store).await?;
 
+        let last_wall_ms = match store.get(head.index).await? {
+            Some(link) => from_canonical_bytes::<Record>(&link.bytes)?.wall_ms,
+            None => 0,
+        };
+
         let (_, heads) = watch::channel(BTreeMap::from([(node, head)]));
         let reader = HistoryReader::new(node, Vec::new(), cluster, store, heads);
-        Ok(Self { reader, left_out })
+        Ok(Self {
+            reader,
+            left_out,
+            last_wall_ms,
+        })
     }
 }
 
@@ -154,9 +169,24 @@ impl Respondent for Export {
         let mut body = body.clone();
         body.fix_times(clock.utc());
 
+        // The records do not have the brokers' session timeout.
         let mut answer = match &body {
             RequestBody::AuditList(search) => self.reader.list(search, clock.wall_ms()).await,
-            // The records do not have the brokers' session timeout.
+            RequestBody::Incidents {
+                since,
+                until,
+                limit,
+            } => {
+                // The file says nothing about the time after its last record.
+                let now_ms = clock.wall_ms();
+                let mut period = Period::between(Some(*since), *until, now_ms);
+                period.to_ms = Some(period.to_ms.unwrap_or(now_ms).min(self.last_wall_ms));
+                period.from_ms = period.from_ms.min(self.last_wall_ms);
+                let incidents =
+                    self.reader
+                        .incidents(period, *limit, now_ms, DEFAULT_SESSION_TIMEOUT);
+                incidents.await.unwrap_or_else(history_unavailable)
+            }
             _ => self
                 .reader
                 .answer(&body, None, DEFAULT_SESSION_TIMEOUT)

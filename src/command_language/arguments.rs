@@ -292,6 +292,8 @@ enum CommandArguments {
         since: Moment,
         #[command(flatten)]
         period: PeriodArguments,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Show the few changes that would help most, each with its effect, its cost and its command
     Advise,
@@ -557,11 +559,18 @@ impl CommandArguments {
                 partition: Some(partition),
                 ..
             } => Query::Single(RequestBody::PastPartition(PastPartition { partition, at })),
-            Self::Report { since, period } => Query::Single(RequestBody::Incidents {
-                since: period.start().unwrap_or(since),
-                until: period.end(),
-                limit: REPORTED_INCIDENTS_MAX,
-            }),
+            Self::Report {
+                since,
+                period,
+                source,
+            } => {
+                let body = RequestBody::Incidents {
+                    since: period.start().unwrap_or(since),
+                    until: period.end(),
+                    limit: REPORTED_INCIDENTS_MAX,
+                };
+                return Ok(source.ask(Query::Single(body), target));
+            }
             Self::Events {
                 since,
                 period,

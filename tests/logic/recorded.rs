@@ -35,6 +35,18 @@ pub(crate) fn records(file: &Path) -> Vec<Record> {
         .collect()
 }
 
+/// Returns the output of a command that reads an export, and must succeed.
+pub(crate) fn from_export(arguments: &[&str], file: &Path) -> String {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
+        .args(arguments)
+        .arg("--export")
+        .arg(file)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 /// Returns the ID of the first incident in the first audit log.
 fn first_incident() -> String {
     let records = records(&recorded()[0]);
@@ -143,6 +155,29 @@ fn export_without_the_leader_says_how_to_ask() {
 
     let answer = String::from_utf8_lossy(&output.stdout);
     assert!(answer.contains("remove --export"), "{output:?}");
+}
+
+#[test]
+fn period_can_be_cut_from_an_export() {
+    let file = recorded().remove(0);
+    let all = records(&file);
+    let middle = &all[all.len() / 2];
+    let since = jiff::Timestamp::from_millisecond(middle.wall_ms.try_into().unwrap()).unwrap();
+    let since = since.strftime("%Y-%m-%dT%H:%M:%S").to_string();
+
+    let part = tempfile::NamedTempFile::new().unwrap();
+    fs::write(
+        &part,
+        from_export(&["audit", "export", "--since", &since], &file),
+    )
+    .unwrap();
+    let verified = from_export(&["audit", "verify"], part.path());
+    assert!(verified.contains("this part of the log"), "{verified}");
+
+    let first = all
+        .iter()
+        .position(|record| record.wall_ms / 1000 >= middle.wall_ms / 1000);
+    assert_eq!(records(part.path()), all[first.unwrap()..]);
 }
 
 #[test]

@@ -48,9 +48,12 @@ pub(super) enum AuditArguments {
     },
     /// Print all records or those of a period, each as one line of JSON
     Export {
-        /// Read this data directory of a stopped node, instead of asking a node
-        #[arg(value_name = "FOLDER")]
+        /// Read this export, or data directory of a stopped node, instead of asking a node
+        #[arg(value_name = "PATH")]
         path: Option<PathBuf>,
+        /// The same as PATH, and as in the other commands
+        #[arg(long, value_name = "FILE", conflicts_with = "path")]
+        export: Option<PathBuf>,
         #[command(flatten)]
         part: ExportPart,
     },
@@ -81,13 +84,12 @@ impl AuditArguments {
                     target,
                 },
             },
-            Self::Export {
-                path: Some(path),
-                part,
-            } => Command::ExportAudit { path, part },
-            Self::Export { path: None, part } => Command::Ask {
-                query: Query::Export { part },
-                target,
+            Self::Export { path, export, part } => match path.or(export) {
+                Some(path) => Command::ExportAudit { path, part },
+                None => Command::Ask {
+                    query: Query::Export { part },
+                    target,
+                },
             },
         }
     }

@@ -144,7 +144,7 @@ pub enum Command {
         path: PathBuf,
         head: Option<ChainHead>,
     },
-    /// Export the audit log in this folder.
+    /// Export the audit log in this folder, or a part of this export.
     ExportAudit { path: PathBuf, part: ExportPart },
 }
 

@@ -373,7 +373,7 @@ fn oldest_first(filter: RecordFilter, records_max: usize) -> AuditQuery {
     }
 }
 
-pub(super) fn history_unavailable(error: AuditError) -> OperatorResponse {
+pub(crate) fn history_unavailable(error: AuditError) -> OperatorResponse {
     tracing::warn!(%error, "cannot read the audit log; the request was refused");
     OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
 }

@@ -588,7 +588,7 @@ fn losses(failures: &[IncidentReport]) -> Vec<String> {
 fn pages(view: &IncidentsView, style: Style) -> String {
     let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
     for page in &view.pages {
-        let lasted = duration_text(page_time(page, view.now_wall_ms));
+        let lasted = duration_text(page_time(page, view));
         let lasted = if page.ended_wall_ms.is_some() {
             lasted
         } else {
@@ -613,12 +613,11 @@ fn pages(view: &IncidentsView, style: Style) -> String {
     }
 }
 
-fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
-    Duration::from_millis(
-        page.ended_wall_ms
-            .unwrap_or(now_wall_ms)
-            .saturating_sub(page.began_wall_ms),
-    )
+/// A page without an end counts until the end of the period.
+fn page_time(page: &PageReport, view: &IncidentsView) -> Duration {
+    let until = view.until_wall_ms.unwrap_or(u64::MAX).min(view.now_wall_ms);
+    let end = page.ended_wall_ms.unwrap_or(until);
+    Duration::from_millis(end.saturating_sub(page.began_wall_ms))
 }
 
 /// Names the consumer groups that an incident affects.
@@ -678,11 +677,7 @@ pub fn totals(view: &IncidentsView) -> String {
     }
 
     let failures: Vec<Cost> = view.incidents.iter().filter_map(|one| one.cost).collect();
-    let paged_for = view
-        .pages
-        .iter()
-        .map(|page| page_time(page, view.now_wall_ms))
-        .sum();
+    let paged_for = view.pages.iter().map(|page| page_time(page, view)).sum();
 
     let paged = match view.pages.len() {
         0 => String::new(),
