@@ -25,11 +25,12 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
     let (reports, reported) = watch::channel(None);
     tokio::spawn(async move {
         let mut groups = GroupMonitor::default();
+        let mut ends = BTreeMap::new();
         while !reports.is_closed() {
             if let Some((context, topics)) =
                 monitor.with(|known| known.group_context().zip(known.topic_metrics()))
             {
-                let reading = reading(&topics, clock.wall_ms());
+                let reading = reading(&topics, &mut ends, clock.wall_ms());
                 groups.note_logs(&reading, &context);
                 let report = groups.report(reading, &context, ReadingCost::default());
                 monitor.with(|known| {
@@ -47,7 +48,13 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
     reported
 }
 
-fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> GroupsReading {
+/// `ends` are the highest log ends so far. The last reading of a new leader can be older than that
+/// of the leader before it, and a commit that followed it would look like a reset.
+fn reading(
+    TopicMetrics { topology, log_ends }: &TopicMetrics,
+    ends: &mut BTreeMap<PartitionId, Offset>,
+    wall_ms: u64,
+) -> GroupsReading {
     let mut reading = GroupsReading {
         wall_ms,
         ..GroupsReading::default()
@@ -59,6 +66,9 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
             .and_then(|leader| log_ends.get(id, leader))
             .map(|end| end.offset)
         {
+            let highest = ends.entry(*id).or_insert(end);
+            let end = end.max(*highest);
+            *highest = end;
             reading.logs.insert(
                 *id,
                 LogRange {
