@@ -10,6 +10,7 @@ mod consensus;
 mod decisions;
 mod documents;
 mod formats;
+mod incident_summary;
 mod injected_bugs;
 mod layers;
 mod recorded;
