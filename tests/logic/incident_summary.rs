@@ -26,12 +26,12 @@ fn all_outputs_have_the_facts_of_the_summary() {
 
         let ids: BTreeSet<_> = all.iter().filter_map(|(_, one)| one.incident).collect();
         for id in ids {
-            let failures = summarize(
+            let failures = Vec::from_iter(summarize(
                 id,
                 &indexed,
                 PresentLeaders::Unknown,
                 DEFAULT_SESSION_TIMEOUT,
-            );
+            ));
             let in_list: Vec<_> = listed.iter().filter(|report| report.id == id).collect();
             let reports: Vec<_> = failures.iter().map(|failure| &failure.report).collect();
             assert_eq!(in_list, reports, "{file:?}");

@@ -376,7 +376,7 @@ fn reports(records: &[Record]) -> Vec<IncidentReport> {
         PresentLeaders::Unknown,
         DEFAULT_SESSION_TIMEOUT,
     );
-    failures.into_iter().map(|failure| failure.report).collect()
+    failures.map(|failure| failure.report).collect()
 }
 
 #[test]

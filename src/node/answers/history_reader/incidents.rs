@@ -70,7 +70,7 @@ impl HistoryReader {
                 .collect();
             let records = Vec::from_iter(records);
             let failures = summarize(*id, &records, PresentLeaders::Unknown, session_timeout);
-            incidents.extend(failures.into_iter().map(|failure| failure.report));
+            incidents.extend(failures.map(|failure| failure.report));
         }
 
         incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));

@@ -23,10 +23,14 @@ pub type IndexedRecord<'a> = (RecordIndex, &'a Record);
 /// All that the records say about one failure of an incident.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentSummary<'a> {
-    /// The part that lists and JSON show. Its size does not grow with the cluster.
+    /// The part that lists and JSON show.
     pub report: IncidentReport,
+    /// 1 for the first failure of the incident.
+    pub number: usize,
     /// The finding with which the failure began.
     pub opening: (RecordIndex, &'a Finding),
+    /// The newest diagnosis. It counts only the partitions that the broker still led then.
+    pub diagnosis: (RecordIndex, &'a Finding),
     /// A slow follower is often the first sign of this other failure.
     pub later_kind: Option<FindingKind>,
     /// The failover that has worked, or else the last one that was planned.
@@ -67,19 +71,19 @@ pub fn summarize<'a>(
     mut records: &[IndexedRecord<'a>],
     mut present: PresentLeaders<'_>,
     session_timeout: Duration,
-) -> Vec<IncidentSummary<'a>> {
-    let mut summaries: Vec<IncidentSummary<'a>> = Vec::new();
-    while let Some(mut summary) = IncidentSummary::last(id, records, present, session_timeout) {
-        if let Some(next) = summaries.last() {
-            summary.end_before(&next.report);
+) -> impl Iterator<Item = IncidentSummary<'a>> {
+    let mut next_began_wall_ms = None;
+    std::iter::from_fn(move || {
+        let mut summary = IncidentSummary::last(id, records, present, session_timeout)?;
+        if let Some(wall_ms) = next_began_wall_ms.replace(summary.report.began_wall_ms) {
+            summary.end_at(wall_ms);
         }
 
         let earlier = records.partition_point(|(index, _)| *index < summary.opening.0);
         records = records.get(..earlier).unwrap_or_default();
         present = PresentLeaders::Unknown;
-        summaries.push(summary);
-    }
-    summaries
+        Some(summary)
+    })
 }
 
 impl<'a> IncidentSummary<'a> {
@@ -137,7 +141,12 @@ impl<'a> IncidentSummary<'a> {
             .find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
 
         Some(Self {
+            number: records
+                .iter()
+                .filter(|(_, record)| opens_failure(id, record))
+                .count(),
             opening: (index, opened),
+            diagnosis: diagnosis(&indexed).unwrap_or((index, opened)),
             later_kind: later_kind(kind, &own),
             failover: worked.or(plans.last()).copied(),
             leaders,
@@ -162,9 +171,9 @@ impl<'a> IncidentSummary<'a> {
     }
 
     /// Notes that the broker had recovered before it failed again.
-    fn end_before(&mut self, next: &IncidentReport) {
+    fn end_at(&mut self, wall_ms: u64) {
         self.report.end.get_or_insert(IncidentEnd {
-            wall_ms: next.began_wall_ms,
+            wall_ms,
             resolution: Resolution::Recovered,
         });
         if let Some(cost) = &mut self.report.cost
@@ -186,9 +195,9 @@ pub(super) fn last_failure<'a>(
 ) -> Vec<IndexedRecord<'a>> {
     let mut own = records.to_vec();
     own.retain(|(_, record)| record.incident == Some(id));
-    let start = own.iter().rposition(|(_, record)| {
-        matches!(record.body, Body::IncidentOpened(_) | Body::FailedAgain(_))
-    });
+    let start = own
+        .iter()
+        .rposition(|(_, record)| opens_failure(id, record));
     own.split_off(start.unwrap_or(own.len()))
 }
 
@@ -196,6 +205,20 @@ pub(super) fn last_failure<'a>(
 fn was_active_controller(broker: BrokerId, records: &[&Record]) -> bool {
     let first = records.iter().find_map(|record| decision_of(&record.body));
     first.is_some_and(|decision| decision.snapshot.controller == Some(ControllerId(broker.0)))
+}
+
+fn opens_failure(id: IncidentId, record: &Record) -> bool {
+    record.incident == Some(id)
+        && matches!(record.body, Body::IncidentOpened(_) | Body::FailedAgain(_))
+}
+
+fn diagnosis<'a>(own: &[IndexedRecord<'a>]) -> Option<(RecordIndex, &'a Finding)> {
+    let mut findings = own
+        .iter()
+        .filter_map(|&(index, record)| Some((index, finding_of(&record.body)?)));
+
+    // That the broker starts again does not explain the incident.
+    findings.rfind(|(_, finding)| finding.kind != FindingKind::BrokerRecovering)
 }
 
 fn later_kind(first: FindingKind, own: &[&Record]) -> Option<FindingKind> {

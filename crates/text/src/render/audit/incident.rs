@@ -133,8 +133,8 @@ pub fn incident_story(
         .map(|entry| (entry.index, &entry.record))
         .collect();
     let names = TopicNames::from_records(all.values().copied()).brief();
-    let failures = summarize(id, &Vec::from_iter(all), present, session_timeout);
-    let summary = failures.first()?;
+    let all = Vec::from_iter(all);
+    let summary = &summarize(id, &all, present, session_timeout).next()?;
 
     let report = summary.report.clone();
     let (decision, outcome) = summary.failover.unzip();

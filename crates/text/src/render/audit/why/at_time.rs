@@ -65,18 +65,20 @@ pub(super) fn explain(
     for (incident, decided) in &then.incidents {
         explain_decision(*incident, *decided, &minute, &then.names, reply);
 
-        let failures = summarize(
+        // The broker can have failed again since that decision.
+        let mut failures = summarize(
             *incident,
             &until,
             PresentLeaders::Unknown,
             reply.session_timeout,
         );
-        if let Some(summary) = failures.first() {
-            // Later findings count only the partitions that the broker still leads.
-            let (index, opening) = summary.opening;
+        let explained =
+            failures.find(|failure| decided.is_none_or(|(index, _)| failure.opening.0 < index));
+        if let Some(summary) = explained {
+            let (index, diagnosis) = summary.diagnosis;
             let cause = Finding {
-                kind: summary.later_kind.unwrap_or(summary.report.kind),
-                ..opening.clone()
+                partitions_led: summary.opening.1.partitions_led,
+                ..diagnosis.clone()
             };
             reply.add_cited(index, format!("  {}", sentences::finding(&cause)));
         }

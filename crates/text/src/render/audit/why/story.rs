@@ -199,8 +199,7 @@ fn incident_story(
         .iter()
         .map(|(index, record)| (*index, record))
         .collect();
-    let failures = summarize(id, &all, present, session_timeout);
-    let Some(summary) = failures.first() else {
+    let Some(summary) = &summarize(id, &all, present, session_timeout).next() else {
         return Vec::new();
     };
 
@@ -224,8 +223,8 @@ fn incident_story(
         }
     }
 
-    if failures.len() > 1 {
-        lines.push(text!("  this is its last failure of {}", failures.len()));
+    if summary.number > 1 {
+        lines.push(text!("  this is its last failure of {}", summary.number));
     }
     lines.extend(interventions_text(report).map(|people| text!("  people: {people}")));
     if report.cost.is_some_and(|cost| cost.in_mode_auto.is_some()) {
