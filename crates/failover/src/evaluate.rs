@@ -334,8 +334,9 @@ fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<Parti
         evaluated.planned,
         PlanningResult::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected))
     );
+    let is_follower = evaluated.finding.kind == FindingKind::SlowFollower;
     let outage = snapshot.outage(broker);
-    if !is_over || outage.is_none_or(|outage| !outage.moved_away.is_empty()) {
+    if !is_over || is_follower || outage.is_none_or(|outage| !outage.moved_away.is_empty()) {
         return Vec::new();
     }
 

@@ -106,6 +106,8 @@ pub(super) fn follow(
 #[derive(Default)]
 struct History<'a> {
     leaders: Leaders,
+    /// The partitions that the broker led in its last failure.
+    led_last: BTreeSet<PartitionId>,
     /// The names of the topics in `leaders.led`.
     topics: BTreeMap<TopicId, &'a str>,
     /// The other brokers that have failed meanwhile.
@@ -117,6 +119,7 @@ struct History<'a> {
 
 impl<'a> History<'a> {
     fn begin_failure(&mut self, failure: &Failure<'_>) {
+        self.led_last.clear();
         let leaders = &mut self.leaders;
         leaders.takeovers.note_new_failure(failure.broker);
         leaders.elected_by_others.clear();
@@ -141,9 +144,10 @@ impl<'a> History<'a> {
             match partition.leader {
                 Some(leader) if leader == broker => {
                     leaders.led.insert(*id);
+                    self.led_last.insert(*id);
                 }
                 Some(leader)
-                    if leaders.led.contains(id)
+                    if self.led_last.contains(id)
                         && !leaders.takeovers.last_elected.contains_key(id) =>
                 {
                     leaders.elected_by_others.entry(*id).or_insert(leader);
