@@ -336,10 +336,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     // At a real failure, Tanist reads the partitions of the failed brokers anew. It does not matter
     // how many brokers have answered the last reading in time.
     snapshot.topology_scope = ReadScope::Cluster;
-    let brokers = dry_run.topology.brokers.keys().copied();
-    snapshot.topology_sources = brokers
-        .filter(|broker| !failure.brokers.contains(broker) && !dry_run.is_down(*broker))
-        .collect();
+    snapshot.topology_sources.clear();
 
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
