@@ -34,6 +34,7 @@ use tanist_model::basics::ids::{ClusterId, NodeId, Term};
 use tanist_model::basics::moment::Period;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
+use tanist_text::render::time_text;
 
 pub(super) async fn ask(
     query: Query,
@@ -73,6 +74,15 @@ pub(super) async fn ask(
         export = Export::load(&mut input, header, head, &folder.0) => export?,
         () = stopped => return Ok(ExitStatus::No),
     };
+
+    if let Query::Single(RequestBody::Incidents { since, .. }) = &query {
+        let now_ms = NodeClock::Machine.wall_ms();
+        ensure!(
+            Period::between(Some(*since), None, now_ms).from_ms <= export.last_wall_ms,
+            "the export ends at {}, before this period: give an earlier --since",
+            time_text(export.last_wall_ms, now_ms)
+        );
+    }
 
     let status = match query {
         Query::Csv(search) => export_csv(&mut export, *search, style, out).await,
@@ -181,7 +191,6 @@ impl Respondent for Export {
                 let now_ms = clock.wall_ms();
                 let mut period = Period::between(Some(*since), *until, now_ms);
                 period.to_ms = Some(period.to_ms.unwrap_or(now_ms).min(self.last_wall_ms));
-                period.from_ms = period.from_ms.min(self.last_wall_ms);
                 let incidents =
                     self.reader
                         .incidents(period, *limit, now_ms, DEFAULT_SESSION_TIMEOUT);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::scan_back::ScanUntil;
-use super::{HistoryReader, decode_entry, oldest_first};
+use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::incident::{IncidentsView, PageReport, PresentLeaders, summarize};
@@ -63,8 +63,10 @@ impl HistoryReader {
         let mut incidents = Vec::new();
         for id in ids.iter().rev().take(incidents_max) {
             let own = self.incident_records(*id).await?;
+            let others = self.unscanned_records(&own, scan.read_from).await?;
             let records: BTreeMap<_, _> = own
                 .iter()
+                .chain(&others)
                 .chain(&losses)
                 .map(|entry| (entry.index, &entry.record))
                 .collect();
@@ -131,6 +133,33 @@ impl HistoryReader {
 
         for recovery in recoveries {
             entries.extend(self.incident_records(recovery).await?);
+        }
+        Ok(entries)
+    }
+
+    /// Returns further records that count for an incident: those of a plan that it shares, and all
+    /// of its time if the search has not reached back that far.
+    async fn unscanned_records(
+        &self,
+        own: &[AuditEntry],
+        scanned_from: RecordIndex,
+    ) -> Result<Vec<AuditEntry>, AuditError> {
+        let mut entries = Vec::new();
+        for entry in own {
+            if let Body::FailedOverTogether(joint) = &entry.record.body {
+                entries.extend(self.incident_records(joint.incident).await?);
+            }
+        }
+
+        if let (Some(first), Some(last)) = (own.first(), own.last())
+            && first.index < scanned_from
+        {
+            let query = AuditQuery {
+                from: first.index,
+                to: last.index,
+                ..oldest_first(RecordFilter::All, RECENT_RECORDS_MAX)
+            };
+            entries.extend(self.entries(query).await?);
         }
         Ok(entries)
     }

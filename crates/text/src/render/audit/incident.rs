@@ -37,6 +37,9 @@ use crate::{Text, actions, text};
 /// The name of the stage at which the plan is ready.
 const CONFIRMED: &str = "Confirmed";
 
+const OTHER_LOSSES: &str =
+    "Records that were lost outside of an incident appear only as a page, or in their change.";
+
 /// An incident with everything that its records say about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentStory {
@@ -235,9 +238,12 @@ pub fn response_text(report: &IncidentReport) -> String {
             let names: BTreeSet<&str> = objections.iter().map(Objection::name).collect();
             format!("held: {}", join_commas(names))
         }
-        IncidentResponse::NoAction(
-            Inaction::NoPlan(NoPlan::NothingAffected) | Inaction::NothingToDo(_),
-        ) => "nothing to do".to_owned(),
+        IncidentResponse::NoAction(Inaction::NoPlan(NoPlan::NothingAffected)) => {
+            "nothing to do".to_owned()
+        }
+        IncidentResponse::NoAction(Inaction::NothingToDo(kind) | Inaction::WarningOnly(kind)) => {
+            format!("no action: {kind}")
+        }
         IncidentResponse::NoAction(why) => format!("no action: {}", why.name()),
         IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
         IncidentResponse::Unfinished => "not finished".to_owned(),
@@ -488,6 +494,7 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
     let mut text = wrap(&totals(view), style);
     text.push(&pages(view, style));
     if view.incidents.is_empty() {
+        text.push(&wrap(OTHER_LOSSES, style));
         return text;
     }
 
@@ -570,6 +577,9 @@ fn losses(failures: &[IncidentReport]) -> Vec<String> {
             losses_text(one, &TopicNames::default())
         ));
     }
+    if lossy.len() > 1 {
+        lines.push("Incidents that overlap can name the same loss.".to_owned());
+    }
     if !others.is_empty() {
         let which = if lossy.is_empty() {
             "these"
@@ -581,6 +591,7 @@ fn losses(failures: &[IncidentReport]) -> Vec<String> {
              that only a replaced leader had are lost; their number is not known."
         ));
     }
+    lines.push(OTHER_LOSSES.to_owned());
     lines
 }
 
