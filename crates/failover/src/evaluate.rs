@@ -302,8 +302,8 @@ fn count_ballots(finding: &Finding, ballot: Ballot) -> usize {
         .count()
 }
 
-/// Removes the partitions that the decision does not depend on. The load of each broker still
-/// counts the whole cluster.
+/// Removes the partitions that the decision does not depend on, except those that show whom Kafka
+/// has elected. The load of each broker still counts the whole cluster.
 ///
 /// The record of a decision contains this smaller snapshot, because observations are not replicated
 /// (decision 1). The decision itself was made on the whole snapshot, so a missing partition cannot

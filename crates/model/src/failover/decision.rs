@@ -23,7 +23,8 @@ use crate::kafka::topology::PartitionSet;
 pub struct Decision {
     /// `None` for a failback or an undo.
     pub finding: Option<Finding>,
-    /// Contains only the partitions that the decision depends on.
+    /// Contains only the partitions that the decision depends on, or that show whom Kafka has
+    /// elected.
     pub snapshot: Box<Snapshot>,
     pub plan: Option<Plan>,
     pub plan_digest: Option<PlanDigest>,
