@@ -6,7 +6,8 @@ It checks these promises in each cell, and fails unless simulations/matrix-excep
   worse    The mean partition refuses acks=all writes for at most 1 s longer than with Kafka alone.
   out      No partition stays out if a clean election would have cured it. Where a person must decide, a timely page passes.
   account  Tanist reports each outage within a tenth of the truth, or one interval of its readings. It may miss
-           short waits that only offsets show.
+           short waits that only offsets show. If only the clients' silence shows a failure, that is a guess: Tanist pages a
+           person, and says that the length is not known.
 
 No exception covers a broken invariant or a lost acks=all record. Nor may a single fault leave more partitions without a leader than with
 Kafka alone, or lose more acks=1 records than a failover may delete without a person. A full run also fails if an exception is no longer needed.
@@ -165,6 +166,7 @@ def wrong_account(summary, cell):
     pings_show = [fault.kind in STOPS_ANSWERS for fault in cell.faults]
     # All waits of the worst partition together. No single wait is longer.
     longest_wait_ms = summary["with_tanist"]["without_acks_all"]["longest_ms"]
+    is_a_guess = len(cell.faults) == 1 and "from clients" in cell.name and summary["needed_person"]
 
     for start, end in merged(true + recorded):
         truth, claim = (sum(to - since for since, to in spans if start <= since <= end) for spans in (true, recorded))
@@ -172,7 +174,7 @@ def wrong_account(summary, cell):
         do_pings_show_it = all(pings_show) or (claim > 0 and any(pings_show))
         # Short waits of several partitions can add up to a long outage, but no reading shows any of them.
         do_offsets_show_it = min(truth, longest_wait_ms) > SEEN_AFTER_MS
-        is_too_short = (do_pings_show_it or do_offsets_show_it) and claim < truth - error_max
+        is_too_short = (do_pings_show_it or do_offsets_show_it) and not is_a_guess and claim < truth - error_max
         if is_too_short or claim > truth + error_max:
             return f"{truth / 1000:.1f} s from {start / 1000:.1f} s on are reported as {claim / 1000:.1f} s"
     return None
