@@ -166,7 +166,8 @@ def wrong_account(summary, cell):
     pings_show = [fault.kind in STOPS_ANSWERS for fault in cell.faults]
     # All waits of the worst partition together. No single wait is longer.
     longest_wait_ms = summary["with_tanist"]["without_acks_all"]["longest_ms"]
-    is_a_guess = len(cell.faults) == 1 and "from clients" in cell.name and summary["needed_person"]
+    has_asked_person = summary["needed_person"] and summary["first_page_ms"] is not None
+    is_unconfirmed_guess = len(cell.faults) == 1 and "from clients" in cell.name and has_asked_person and not recorded
 
     for start, end in merged(true + recorded):
         truth, claim = (sum(to - since for since, to in spans if start <= since <= end) for spans in (true, recorded))
@@ -174,7 +175,7 @@ def wrong_account(summary, cell):
         do_pings_show_it = all(pings_show) or (claim > 0 and any(pings_show))
         # Short waits of several partitions can add up to a long outage, but no reading shows any of them.
         do_offsets_show_it = min(truth, longest_wait_ms) > SEEN_AFTER_MS
-        is_too_short = (do_pings_show_it or do_offsets_show_it) and not is_a_guess and claim < truth - error_max
+        is_too_short = (do_pings_show_it or do_offsets_show_it) and not is_unconfirmed_guess and claim < truth - error_max
         if is_too_short or claim > truth + error_max:
             return f"{truth / 1000:.1f} s from {start / 1000:.1f} s on are reported as {claim / 1000:.1f} s"
     return None
