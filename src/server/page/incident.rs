@@ -266,7 +266,11 @@ fn race(story: &IncidentStory) -> Markup {
     };
 
     // If replicas are missing, Tanist is no better.
-    let alone = cost.kafka_alone.filter(|_| cost.beyond_help == 0);
+    let alone = if cost.beyond_help == 0 {
+        cost.kafka_alone
+    } else {
+        None
+    };
     let has_totals = alone.is_some() || with.is_some();
     if !has_totals && story.stages.is_empty() {
         return nothing;

@@ -185,7 +185,7 @@ pub enum Replacement {
     /// No record shows one.
     NotSeen,
     ByTanist,
-    /// The broker was seen without partitions to lead, but Tanist has elected nobody.
+    /// The broker leads nothing, and Tanist has elected nobody. Usually, Kafka has replaced it.
     ByOthers,
 }
 

@@ -151,7 +151,10 @@ impl<'a> IncidentSummary<'a> {
             failover: worked.or(plans.last()).copied(),
             leaders,
             ongoing: ongoing_outage(meter.writes(), &own),
-            waits_for: wait(&own, records).filter(|_| end.is_none()),
+            waits_for: match end {
+                Some(_) => None,
+                None => wait(&own, records),
+            },
             reviews: reviews(&indexed),
             report: IncidentReport {
                 id,
