@@ -75,19 +75,30 @@ impl FreshFailures {
             .into_iter()
             .filter_map(|broker| Some((broker.id, broker.trouble?)))
             .collect();
-        let not_copying = readings
-            .partitions_that_wait()
-            .map(|waiting| (waiting.id, waiting.followers.into_iter().collect()))
-            .collect();
         let mut failures = Self {
             troubles,
-            not_copying,
-            culprits: ReplicationCulprits::default(),
+            ..Self::default()
         };
 
-        let blamed = readings
-            .copy_table
-            .blame(|pair, _| !failures.is_down(pair.leader) && !failures.is_down(pair.follower));
+        // If any of several followers may be the cause, one that has failed explains the wait.
+        let mut excused = BTreeSet::new();
+        for waiting in readings.partitions_that_wait() {
+            let all = waiting.followers.iter().copied();
+            let (mut stuck, running): (BTreeSet<_>, BTreeSet<_>) =
+                all.partition(|follower| failures.is_down(*follower));
+            if stuck.is_empty() || waiting.is_cause_known() {
+                stuck.extend(running);
+            } else {
+                excused.extend(running.into_iter().map(|follower| (waiting.id, follower)));
+            }
+            failures.not_copying.insert(waiting.id, stuck);
+        }
+
+        let blamed = readings.copy_table.blame(|pair, id| {
+            !failures.is_down(pair.leader)
+                && !failures.is_down(pair.follower)
+                && !excused.contains(&(*id, pair.follower))
+        });
         for (broker, evidence) in blamed {
             if evidence.kind.lacks_followers() {
                 failures.culprits.leaders.insert(broker);

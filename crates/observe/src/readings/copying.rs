@@ -54,7 +54,7 @@ struct Wait {
     since: Timestamp,
     /// See [`WaitingPartition::others_copy`].
     others_copy: bool,
-    /// False if several followers have all records, so that any one of them may be the cause.
+    /// See [`WaitingPartition::is_cause_known`].
     is_known: bool,
 }
 
@@ -509,7 +509,7 @@ impl Readings {
             let wait = Wait {
                 since: waiting.since,
                 others_copy: waiting.others_copy,
-                is_known: waiting.are_behind || waiting.followers.len() == 1,
+                is_known: waiting.is_cause_known(),
             };
             for pair in waiting.pairs() {
                 all.entry(pair).or_default().insert(waiting.id, wait);

@@ -48,6 +48,12 @@ pub struct WaitingPartition<'a> {
 }
 
 impl WaitingPartition<'_> {
+    /// Returns `false` if several followers have all records, so that any one of them may be the
+    /// cause.
+    pub fn is_cause_known(&self) -> bool {
+        self.are_behind || self.followers.len() == 1
+    }
+
     /// Returns whether the readings after this time alone show that writes have stopped.
     pub(super) fn has_lasted_from(&self, time: Timestamp) -> bool {
         self.confirmed_at.since(time) >= STOPPED_AFTER
