@@ -28,7 +28,7 @@ use tanist_model::answer::change::ChangeWait;
 use tanist_model::answer::checkup::{CheckupSettings, ModeSource};
 use tanist_model::answer::event::PastState;
 use tanist_model::answer::impact::Impact;
-use tanist_model::answer::incident::affected_topics;
+use tanist_model::answer::incident::{PresentLeaders, summarize};
 use tanist_model::answer::response::{AnswerFound, NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::{PlanSummary, StatusView};
 use tanist_model::basics::ids::IncidentId;
@@ -38,6 +38,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::review::HouseRule;
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
 use tanist_model::operator::query::{GroupQuery, PastPartition};
 use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody};
@@ -377,7 +378,14 @@ impl RequestHandler {
                 OperatorResponse::NotFound(NotFound::Incident(incident))
             }
             Ok(records) => {
-                let topics = affected_topics(&records);
+                let records = records.iter().map(|entry| (entry.index, &entry.record));
+                let records = Vec::from_iter(records);
+                let present = PresentLeaders::Unknown;
+                let topics: BTreeSet<String> =
+                    summarize(incident, &records, present, DEFAULT_SESSION_TIMEOUT)
+                        .take(1)
+                        .flat_map(|summary| summary.leaders.topics.into_values())
+                        .collect();
                 if topics.is_empty() {
                     return NO_METADATA;
                 }

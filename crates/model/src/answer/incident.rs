@@ -14,7 +14,6 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::audit::AuditEntry;
 use crate::audit::cost::Cost;
 use crate::audit::record::{Body, Record, Resolution};
 use crate::audit::write_outage::{Unseen, WriteStop};
@@ -241,25 +240,6 @@ impl IncidentResponse {
             _ => BTreeSet::new(),
         }
     }
-}
-
-/// Returns the topics of which the broker led partitions, as far as a plan names them.
-pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
-    let mut topics = BTreeSet::new();
-    let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
-    for (decision, _) in response::failover_plans(&records) {
-        let choices = decision.plan.iter().flat_map(|plan| &plan.choices);
-        let ids = choices
-            .flat_map(|choice| choice.partitions.iter())
-            .map(|partition| partition.topic);
-        let known = &decision.snapshot.topology.topics;
-        topics.extend(
-            ids.filter_map(|id| known.get(&id))
-                .map(|topic| topic.name.clone()),
-        );
-    }
-
-    topics
 }
 
 #[cfg(test)]

@@ -30,6 +30,8 @@ pub enum PresentLeaders<'a> {
 pub struct Leaders {
     /// The partitions that the broker led, as far as decisions show them.
     pub led: BTreeSet<PartitionId>,
+    /// The names of their topics.
+    pub topics: BTreeMap<TopicId, String>,
     pub takeovers: Takeovers,
     /// Their first new leaders if Tanist has not elected them.
     pub elected_by_others: BTreeMap<PartitionId, BrokerId>,
@@ -108,8 +110,6 @@ struct History<'a> {
     leaders: Leaders,
     /// The partitions that the broker led in its last failure.
     led_last: BTreeSet<PartitionId>,
-    /// The names of the topics in `leaders.led`.
-    topics: BTreeMap<TopicId, &'a str>,
     /// The other brokers that have failed meanwhile.
     failed: BTreeMap<IncidentId, BrokerId>,
     recoveries: Vec<&'a PartitionRecovery>,
@@ -127,7 +127,7 @@ impl<'a> History<'a> {
         leaders.has_failed_only_as_follower = failure.kind == FindingKind::SlowFollower;
     }
 
-    fn note_own_decision(&mut self, broker: BrokerId, decision: &'a Decision) {
+    fn note_own_decision(&mut self, broker: BrokerId, decision: &Decision) {
         let Some(finding) = &decision.finding else {
             return;
         };
@@ -137,14 +137,15 @@ impl<'a> History<'a> {
         leaders.has_failed_only_as_follower &= finding.leaders_to_replace() == 0;
 
         let topology = &decision.snapshot.topology;
-        for (id, topic) in &topology.topics {
-            self.topics.insert(*id, &topic.name);
-        }
         for (id, partition) in &topology.partitions {
             match partition.leader {
                 Some(leader) if leader == broker => {
                     leaders.led.insert(*id);
                     self.led_last.insert(*id);
+                    if let Some(topic) = topology.topics.get(&id.topic) {
+                        let name = leaders.topics.entry(id.topic);
+                        name.or_insert_with(|| topic.name.clone());
+                    }
                 }
                 Some(leader)
                     if self.led_last.contains(id)
@@ -233,10 +234,8 @@ impl<'a> History<'a> {
                     .map(|view| ((view.topic.as_str(), view.partition), view.leader))
                     .collect();
                 ids.map(|id| {
-                    Some((
-                        *id,
-                        *by_name.get(&(*self.topics.get(&id.topic)?, id.number))?,
-                    ))
+                    let topic = self.leaders.topics.get(&id.topic)?.as_str();
+                    Some((*id, *by_name.get(&(topic, id.number))?))
                 })
                 .collect()
             }

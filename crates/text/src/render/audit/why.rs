@@ -237,13 +237,6 @@ fn explain_incident(
     }
 
     reply.has_details |= reply.detail == Detail::Short;
-
-    // A loss follows the headline, so that a short answer never leaves it out.
-    let mut lines = lines.into_iter();
-    reply.lines.extend(lines.next());
-    reply
-        .lines
-        .extend(recovery::recoveries_in(incident, records));
     reply.lines.extend(lines);
 
     let own = records

@@ -3,17 +3,17 @@
 use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
-use tanist_model::change::recovery::{PartitionRecovery, RecoveryLoss};
-use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::change::recovery::PartitionRecovery;
+use tanist_model::failover::decision::Decision;
 use tanist_model::failover::plan::Action;
 use tanist_model::operator::question::NamedPartition;
 
 use super::ExplanationDraft;
 use super::choice::outcome_of;
 use crate::render::answer::impact::begin_with;
-use crate::render::change::recovery::{copy_lines, elected_text};
+use crate::render::change::recovery::copy_lines;
 use crate::render::formatting::{TopicNames, escape, utc_seconds};
-use crate::{Text, actions, text};
+use crate::{actions, text};
 
 /// A decision to elect the best copy of a partition.
 pub(super) struct RecordedRecovery<'a> {
@@ -54,27 +54,6 @@ pub(super) fn find_recovery<'a>(
             recovery,
         })
     })
-}
-
-/// Says which copies the change `id` has elected, if it is a recovery that Kafka has confirmed.
-pub(super) fn recoveries_in(id: IncidentId, records: &[(RecordIndex, Record)]) -> Option<Text> {
-    let mut elected = Vec::new();
-    for (index, record) in records {
-        if record.incident == Some(id)
-            && let Body::Decided(decision) = &record.body
-            && let (DecidedAction::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan)
-            && let Some((_, outcome)) = outcome_of(*index, record, decision, records)
-        {
-            elected.extend(outcome.recovered(plan));
-        }
-    }
-
-    let loss = RecoveryLoss::of(&elected)?;
-    Some(text!(
-        "  recovery in {}: {}",
-        ChangeId(id),
-        elected_text(&loss)
-    ))
 }
 
 impl RecordedRecovery<'_> {

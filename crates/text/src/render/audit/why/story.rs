@@ -1,7 +1,7 @@
 //! Tells an incident or a change in a few lines: what happened, its effect, start and end, and what
 //! to do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_model::answer::incident::{IncidentSummary, PresentLeaders, Wait, summarize};
@@ -9,11 +9,13 @@ use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::recovery::RecoveryLoss;
 use tanist_model::change::refusal::ChangeRefusal;
 
 use super::super::cost::{cost_notes, kafka_alone_with_source};
 use super::super::first_answers::FirstAnswers;
 use super::super::incident::{interventions_text, response_text};
+use crate::render::change::recovery::elected_text;
 use crate::render::change::requests::request_text;
 use crate::render::change::status::{change_record, replacement_text, why_stopped};
 use crate::render::failover::review::{hold_reason, review_lines};
@@ -107,9 +109,19 @@ fn change_story(
     let mut needed = usize::MAX;
     let mut end = None;
     let mut deleted: u64 = 0;
+    let mut plans = BTreeMap::new();
+    let mut recovered = Vec::new();
     for record in own {
         match &record.body {
-            Body::Outcome(outcome) => deleted = deleted.saturating_add(outcome.deleted_records()),
+            Body::Decided(decision) => {
+                plans.extend(decision.plan_digest.zip(decision.plan.as_ref()));
+            }
+            Body::Outcome(outcome) => {
+                deleted = deleted.saturating_add(outcome.deleted_records());
+                if let Some(plan) = plans.get(&outcome.plan) {
+                    recovered.extend(outcome.recovered(plan));
+                }
+            }
             Body::Change(ChangeRecord::Requested {
                 reason,
                 replaces,
@@ -166,6 +178,10 @@ fn change_story(
         }
     }
 
+    // A loss follows the headline, so that a short answer never leaves it out.
+    if let Some(loss) = RecoveryLoss::of(&recovered) {
+        lines.insert(1, text!("  recovery in {id}: {}", elected_text(&loss)));
+    }
     if !approved.is_empty() {
         lines.push(text!("  approved by {}", join_and(approved)));
     }
