@@ -167,7 +167,7 @@ async fn first_command_plays_a_failover_and_ends() {
         "--llm-model NAME",
         "is intact",
         "--export tanist-demo.ndjson",
-        "with Tanist  Kafka alone",
+        "with Tanist    Kafka alone",
         "lost acks=1 records",
         "make demo",
         "demo --browser",
@@ -190,6 +190,10 @@ async fn details_have_the_record_with_the_same_time() {
         result.is_some_and(|row| row.contains(&format!("  {time}  "))),
         "{printed}"
     );
+
+    let (_, alone) = details.split_once("Kafka alone: ").expect("an estimate");
+    let (alone, _) = alone.split_once(" (calculated)").expect("its source");
+    assert!(result.is_some_and(|row| row.ends_with(alone)), "{printed}");
 
     for part in [
         "could not connect",

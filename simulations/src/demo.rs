@@ -31,7 +31,7 @@ use super::scenario::{
 };
 use super::world::World;
 use example::Example;
-pub use race::{Race, WritePause};
+pub use race::{Race, TimeSource, WritePause};
 pub use view::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState};
 
 /// The commands of the demo.
@@ -158,7 +158,17 @@ impl Demo {
     pub fn advance(&mut self, span: Duration) -> Vec<String> {
         // Only the first cluster is described in the terminal.
         let _ = self.alone.advance(span);
+        let known = self.player.records().len();
         let mut lines = self.player.advance(span);
+        if self.player.records().len() > known {
+            let cost = self
+                .summary_of_fault()
+                .and_then(|summary| summary.report.cost);
+            if let Some(race) = &mut self.race {
+                race.cost = cost;
+            }
+        }
+
         if let (Some(race), Some(with), Some(alone)) =
             (&mut self.race, self.player.world(), self.alone.world())
         {

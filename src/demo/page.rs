@@ -22,7 +22,7 @@ use tanist_model::answer::incident::IncidentResponse;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
 use tanist_sim::demo::{
-    DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause,
+    DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, TimeSource, WritePause,
 };
 use tanist_sim::reviewer::EXAMPLE_RULES;
 use tanist_text::render;
@@ -345,12 +345,12 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         };
 
         return match (with, alone) {
-            (WritePause::Over(with), WritePause::Over(alone)) => (
+            (WritePause::Over(..), WritePause::Over(..)) => (
                 Sign::Good,
                 format!(
                     "Writes stopped for {} with Tanist, and for {} without.",
-                    short(with),
-                    short(alone)
+                    time_text(with),
+                    time_text(alone)
                 ),
                 format!(
                     "{broker} is back, and {next}.{}",
@@ -368,15 +368,19 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
     let kafka = match alone {
         WritePause::None => String::new(),
         WritePause::Ongoing(_) => format!("Kafka alone still waits for {broker}."),
-        WritePause::Over(time) | WritePause::UntilRepaired(time) => {
-            format!("Kafka alone needed {}.", short(time))
+        WritePause::Over(..) | WritePause::UntilRepaired(..) => {
+            format!("Kafka alone needed {}.", time_text(alone))
         }
     };
     match with {
         WritePause::None => (Sign::Good, format!("{happened}, but writes go on."), kafka),
-        WritePause::Over(time) | WritePause::UntilRepaired(time) => {
-            let response = view.story.as_ref().map(|story| &story.report.response);
-            let who = match response {
+        WritePause::Over(..) | WritePause::UntilRepaired(..) => {
+            let report = view.story.as_ref().map(|story| &story.report);
+            let has_led = report.is_some_and(|report| report.partitions_led > 0);
+            let who = match report.map(|report| &report.response) {
+                Some(IncidentResponse::MovedLeadership { .. }) if !has_led => {
+                    format!("Tanist has taken {broker} out of the ISRs.")
+                }
                 Some(IncidentResponse::MovedLeadership { .. }) => {
                     format!("Tanist has given the partitions of {broker} to other brokers.")
                 }
@@ -386,7 +390,10 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             let more = format!("{who} {kafka}{}", running_clients(race.kind.into()));
             (
                 Sign::Good,
-                format!("{happened}, and writes were back after {}.", short(time)),
+                format!(
+                    "{happened}, and writes were back after {}.",
+                    time_text(with)
+                ),
                 more,
             )
         }
@@ -440,12 +447,7 @@ fn cluster(
     pause: WritePause,
     race: Option<&Race>,
 ) -> Markup {
-    let time = match pause {
-        WritePause::None => Duration::ZERO,
-        WritePause::Ongoing(time) | WritePause::Over(time) | WritePause::UntilRepaired(time) => {
-            time
-        }
-    };
+    let (time, source) = pause.time();
     let is_ongoing = matches!(pause, WritePause::Ongoing(_));
     let (bar, fill) = if id == "with" {
         ("did", None)
@@ -462,15 +464,18 @@ fn cluster(
 
     let note = match (pause, race) {
         (WritePause::Ongoing(_), Some(race)) => format!("still waiting for {}", race.broker),
-        (WritePause::Over(_), _) => "writes are back".to_owned(),
-        (WritePause::UntilRepaired(_), _) => "until the repair".to_owned(),
+        (WritePause::Over(..), _) => "writes are back".to_owned(),
+        (WritePause::UntilRepaired(..), _) => "until the repair".to_owned(),
         _ => String::new(),
     };
     let head = format!("{id}-head");
     html! {
         section id=(id) aria-labelledby=(head) {
             div.row.total {
-                b.at.bad[is_ongoing] { (short(time)) }
+                div.at {
+                    b.bad[is_ongoing] { (render::duration(time)) } " "
+                    @if !time.is_zero() { p { (source_text(source)) } }
+                }
                 " "
                 div {
                     h2 id=(head) { (name) } " "
@@ -493,13 +498,22 @@ fn cluster(
     }
 }
 
-/// Returns a time with one or two decimals.
-fn short(time: Duration) -> String {
-    let ms = time.as_millis();
-    match ms {
-        0 => "0\u{a0}s".to_owned(),
-        1..1000 => format!("0.{:02}\u{a0}s", ms / 10),
-        _ => format!("{}.{}\u{a0}s", ms / 1000, ms % 1000 / 100),
+fn source_text(source: TimeSource) -> &'static str {
+    match source {
+        TimeSource::Simulator => "by simulator",
+        TimeSource::AuditLog => "by audit log",
+        TimeSource::Calculation => "calculated",
+    }
+}
+
+/// Words the time of a pause as `tanist why` does, or says that the simulator has measured it.
+fn time_text(pause: WritePause) -> String {
+    let (time, source) = pause.time();
+    let time = render::duration(time);
+    match source {
+        TimeSource::Simulator => format!("{time} (measured by the simulator)"),
+        TimeSource::AuditLog => time,
+        TimeSource::Calculation => format!("about {time} (calculated)"),
     }
 }
 
@@ -646,7 +660,7 @@ fn nodes(view: &DemoView) -> Markup {
     }
 }
 
-/// What visitors have measured so far.
+/// The results of the faults that visitors have tried.
 fn results(view: &DemoView) -> Markup {
     let running = |name: &str| {
         view.race
@@ -664,18 +678,18 @@ fn results(view: &DemoView) -> Markup {
         None => html! { span.soft { "try it" } },
         Some(WritePause::None) => html! { "not at all" },
         Some(WritePause::Ongoing(_)) => html! { "still waiting" },
-        Some(WritePause::Over(time)) => html! { (short(*time)) },
+        Some(pause @ WritePause::Over(..)) => html! { (time_text(*pause)) },
         // Kafka would have noticed these faults later.
-        Some(WritePause::UntilRepaired(time)) if matches!(name, "kill" | "hang") => {
-            html! { "more than " (short(*time)) }
+        Some(pause @ WritePause::UntilRepaired(..)) if matches!(name, "kill" | "hang") => {
+            html! { "more than " (time_text(*pause)) }
         }
-        Some(WritePause::UntilRepaired(_)) => html! { "until the repair" },
+        Some(WritePause::UntilRepaired(..)) => html! { "until the repair" },
     };
 
     html! {
         section.part id="results" {
             (parts::heading("How long writes stop",
-                "The last measurement with one fault at a time. A write counts if all in-sync \
+                "The last result with one fault at a time. A write counts if all in-sync \
                  replicas have it."))
             table.table {
                 thead { tr {

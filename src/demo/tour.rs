@@ -22,7 +22,7 @@ use tanist_model::basics::ids::RecordIndex;
 use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::review::Review;
 use tanist_model::operator::request::RequestBody;
-use tanist_sim::demo::{Demo, WritePause};
+use tanist_sim::demo::{Demo, DemoView, WritePause};
 use tanist_text::render::formatting::{join_and, wrap};
 use tanist_text::render::{self, Colour, IncidentStory, Style, count_text};
 
@@ -39,7 +39,7 @@ const RESULT: TextStyle = AnsiColor::Green.on_default().bold();
 /// How far the simulation runs before the nodes get its new records.
 const STEP: Duration = Duration::from_millis(100);
 
-/// Simulated time in which a failover is recorded.
+/// Simulated time in which a small failover and its outage are recorded.
 const RECORDED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Tanist asks the model a few seconds after a failover. After this simulated time without an open
@@ -139,6 +139,11 @@ fn crash(show: &DemoArguments, demo: &mut Demo) -> String {
 
     demo.execute("kill b1");
     demo.advance(RECORDED_WITHIN);
+    // Thousands of partitions take longer. The caller reports a failover that never ends.
+    advance_until(demo, |view| {
+        let story = view.story.as_ref();
+        story.is_some_and(|story| !story.stages.is_empty())
+    });
     text + "Leader b1 is killed."
 }
 
@@ -215,18 +220,29 @@ fn save(export: &str, why: &str) -> anyhow::Result<String> {
 }
 
 fn result(show: &DemoArguments, demo: &mut Demo) -> anyhow::Result<String> {
-    let alone = pause_with_kafka_alone(demo)
-        .context("writes have not come back: please report this bug")?;
-    // `tanist why` gives the same figure.
-    let recorded = render::outage_text(demo.view().story.and_then(|story| story.report.cost));
+    // Kafka alone loses its records only when it elects.
+    let are_writes_back = advance_until(demo, |view| {
+        let pauses = view.race.as_ref().map(|race| race.pauses);
+        matches!(pauses, Some([WritePause::Over(..), WritePause::Over(..)]))
+    });
+    ensure!(
+        are_writes_back,
+        "writes have not come back: please report this bug"
+    );
+    let cost = demo.view().story.and_then(|story| story.report.cost);
     let mut rows = vec![
         (
             "Simulated cluster",
             ["with Tanist", "Kafka alone"].map(str::to_owned),
         ),
-        ("writes stopped for", [recorded, render::duration(alone)]),
+        (
+            "writes stopped for",
+            [render::outage_text(cost), render::kafka_alone_text(cost)],
+        ),
     ];
+    let mut sources = "The times are those of `why`.".to_owned();
     if shows_lag(show) {
+        sources.push_str(" The simulator has counted the records.");
         rows.push((
             "lost acks=1 records",
             demo.lost_acks_one().map(|lost| lost.to_string()),
@@ -235,9 +251,9 @@ fn result(show: &DemoArguments, demo: &mut Demo) -> anyhow::Result<String> {
 
     let mut text = String::new();
     for (name, [with_tanist, kafka_alone]) in rows {
-        text.push_str(&format!("{name:<20}{with_tanist:>13}{kafka_alone:>13}\n"));
+        text.push_str(&format!("{name:<20}{with_tanist:>13}{kafka_alone:>15}\n"));
     }
-    Ok(text + "Real clients need longer. `make demo` shows that on real Kafka.")
+    Ok(text + &sources + "\nReal clients need longer. `make demo` shows that on real Kafka.")
 }
 
 impl DemoOutput<'_> {
@@ -315,16 +331,16 @@ async fn show_answer(
     Ok(())
 }
 
-/// Runs until both clusters accept writes again. Returns for how long Kafka alone did not.
-fn pause_with_kafka_alone(demo: &mut Demo) -> Option<Duration> {
+/// Runs until the condition holds. Returns `false` if that takes too long.
+fn advance_until(demo: &mut Demo, is_reached: impl Fn(&DemoView) -> bool) -> bool {
     let mut waited = Duration::ZERO;
     while waited < OUTAGE_MAX {
-        if let [WritePause::Over(_), WritePause::Over(alone)] = demo.view().race?.pauses {
-            return Some(alone);
+        if is_reached(&demo.view()) {
+            return true;
         }
         demo.advance(STEP);
         waited += STEP;
     }
 
-    None
+    false
 }

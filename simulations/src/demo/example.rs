@@ -126,7 +126,7 @@ mod tests {
                 |demo: &Demo| demo.example.is_none() && demo.race.as_ref().unwrap().is_finished();
             advance_until(&mut demo, is_own);
             let race = demo.race.unwrap();
-            let [WritePause::Over(with), WritePause::Over(alone)] = race.pauses else {
+            let [WritePause::Over(with, _), WritePause::Over(alone, _)] = race.pauses else {
                 panic!("{race:?}")
             };
 
@@ -154,7 +154,7 @@ mod tests {
         advance_until(&mut demo, |demo| demo.example.is_none());
         let first = demo.view().results["kill"];
         assert!(
-            matches!(first, [WritePause::Over(_), WritePause::Over(_)]),
+            matches!(first, [WritePause::Over(..), WritePause::Over(..)]),
             "{first:?}"
         );
         for command in ["kill b1", "kill b3", "heal all"] {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use crate::kafka::fault::{Fault, FaultKind};
 use crate::world::World;
+use tanist_model::audit::cost::Cost;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::outlook::Outage;
 
 /// How long a cluster has refused writes with `acks=all` since the last fault. The slowest
 /// partition counts.
@@ -14,9 +16,41 @@ pub enum WritePause {
     /// No partition has refused writes.
     None,
     Ongoing(Duration),
-    Over(Duration),
+    Over(Duration, TimeSource),
     /// It ended only because somebody repaired the broker.
-    UntilRepaired(Duration),
+    UntilRepaired(Duration, TimeSource),
+}
+
+/// Where the time of a pause comes from. As soon as the incident has a definite figure, the demo
+/// says the same as `tanist why`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeSource {
+    Simulator,
+    AuditLog,
+    /// Tanist's estimate for Kafka alone.
+    Calculation,
+}
+
+impl WritePause {
+    /// Returns the time so far, and where it comes from.
+    pub fn time(self) -> (Duration, TimeSource) {
+        match self {
+            Self::None => (Duration::ZERO, TimeSource::Simulator),
+            Self::Ongoing(time) => (time, TimeSource::Simulator),
+            Self::Over(time, source) | Self::UntilRepaired(time, source) => (time, source),
+        }
+    }
+
+    /// Gives a pause that has ended this time. A calculation does not say when the repair came.
+    fn with_time(self, time: Duration, source: TimeSource) -> Self {
+        match self {
+            Self::Over(..) => Self::Over(time, source),
+            Self::UntilRepaired(..) if source != TimeSource::Calculation => {
+                Self::UntilRepaired(time, source)
+            }
+            Self::None | Self::Ongoing(_) | Self::UntilRepaired(..) => self,
+        }
+    }
 }
 
 /// The last fault, and what it has done to both clusters.
@@ -29,6 +63,8 @@ pub struct Race {
     pub has_other_faults: bool,
     /// With Tanist, and with Kafka alone.
     pub pauses: [WritePause; 2],
+    /// What the incident of this fault says so far.
+    pub(super) cost: Option<Cost>,
     /// The leaders before the fault.
     pub(super) leaders: BTreeMap<PartitionId, Option<BrokerId>>,
 }
@@ -54,6 +90,7 @@ impl Race {
             is_repaired: false,
             has_other_faults,
             pauses: [WritePause::None; 2],
+            cost: None,
             leaders,
         }
     }
@@ -62,34 +99,47 @@ impl Race {
     pub(super) fn is_finished(&self) -> bool {
         matches!(
             self.pauses,
-            [WritePause::None | WritePause::Over(_), WritePause::Over(_)]
+            [
+                WritePause::None | WritePause::Over(..),
+                WritePause::Over(..)
+            ]
         )
     }
 
-    /// Stores the times of a single fault. Those that a repair has cut short replace no others.
+    /// Stores the times of a single fault. Those that a repair has cut short replace no whole ones.
     pub(super) fn record(&self, results: &mut BTreeMap<&'static str, [WritePause; 2]>) {
         let name: &'static str = self.kind.into();
-        if !self.has_other_faults
-            && (self.is_finished() || self.is_repaired && !results.contains_key(name))
-        {
+        let is_whole = |pauses: &[WritePause; 2]| matches!(pauses, [_, WritePause::Over(..)]);
+        let may_replace = self.is_repaired && !results.get(name).is_some_and(is_whole);
+        if !self.has_other_faults && (self.is_finished() || may_replace) {
             results.insert(name, self.pauses);
         }
     }
 
     pub(super) fn measure(&mut self, worlds: [&World; 2]) {
-        if self.is_repaired {
-            return;
+        for (pause, world) in self.pauses.iter_mut().zip(worlds) {
+            if !self.is_repaired
+                && let Some(summary) = world.outage_summary()
+            {
+                let outage = summary.acks_all_unavailable;
+                *pause = match (outage.longest, outage.ongoing) {
+                    (Duration::ZERO, 0) => WritePause::None,
+                    (longest, 0) => WritePause::Over(longest, TimeSource::Simulator),
+                    (longest, _) => WritePause::Ongoing(longest),
+                };
+            }
         }
 
-        for (pause, world) in self.pauses.iter_mut().zip(worlds) {
-            let Some(summary) = world.outage_summary() else {
-                continue;
-            };
-            let outage = summary.acks_all_unavailable;
-            *pause = match (outage.longest, outage.ongoing) {
-                (Duration::ZERO, 0) => WritePause::None,
-                (longest, 0) => WritePause::Over(longest),
-                (longest, _) => WritePause::Ongoing(longest),
+        // If Tanist has not seen all of the outage, the simulator's times are the fairer pair.
+        if let Some(cost) = self.cost
+            && let Some(time) = cost.writes.definite()
+        {
+            let [with, alone] = &mut self.pauses;
+            *with = with.with_time(time, TimeSource::AuditLog);
+            *alone = match cost.kafka_alone {
+                Some(Outage::About(time)) => alone.with_time(time, TimeSource::Calculation),
+                Some(Outage::Measured(time)) => alone.with_time(time, TimeSource::AuditLog),
+                Some(Outage::UntilRepaired) | None => *alone,
             };
         }
     }
@@ -98,7 +148,7 @@ impl Race {
         self.is_repaired = true;
         for pause in &mut self.pauses {
             if let WritePause::Ongoing(time) = *pause {
-                *pause = WritePause::UntilRepaired(time);
+                *pause = WritePause::UntilRepaired(time, TimeSource::Simulator);
             }
         }
     }

@@ -8,12 +8,11 @@ use super::{Demo, NODES};
 use crate::kafka::fault::{FaultTarget, Listener};
 use crate::kafka::protocol::Acks;
 use crate::world::World;
-use tanist_model::answer::audit::AuditEntry;
-use tanist_model::answer::incident::PresentLeaders;
+use tanist_model::answer::incident::{IncidentSummary, IndexedRecord, PresentLeaders, summarize};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
-use tanist_text::render::{IncidentStory, incident_story};
+use tanist_text::render::IncidentStory;
 
 /// A copy of everything that the page shows, so that the simulation can go on meanwhile.
 #[derive(Debug, Clone)]
@@ -149,40 +148,41 @@ impl Demo {
     }
 
     /// Returns what Tanist has recorded about the last fault.
-    fn story(&self) -> Option<IncidentStory> {
+    pub(super) fn summary_of_fault(&self) -> Option<IncidentSummary<'_>> {
         let race = self.race.as_ref()?;
-        let records = self.player.records();
-        let is_about_fault = |record: &tanist_model::audit::record::Record| match &record.body {
-            Body::IncidentOpened(finding) => {
-                finding.broker == race.broker && self.race_began_wall_ms <= record.wall_ms
-            }
-            _ => false,
-        };
-        let incident = records
+        let records = self.indexed_records();
+        let id = records
             .iter()
             .rev()
-            .find(|(_, record)| is_about_fault(record))?
-            .1
-            .incident;
-
-        let own = records
-            .iter()
-            .filter(|(_, record)| record.incident.is_some() && record.incident == incident);
-        let entries: Vec<AuditEntry> = own
-            .map(|(index, record)| AuditEntry {
-                topics: BTreeMap::new(),
-                index: *index,
-                hash: None,
-                record: record.clone(),
-            })
-            .collect();
-
-        incident_story(
-            &entries,
-            &[],
+            .find_map(|(_, record)| match &record.body {
+                Body::IncidentOpened(finding) | Body::FailedAgain(finding)
+                    if finding.broker == race.broker
+                        && self.race_began_wall_ms <= record.wall_ms =>
+                {
+                    record.incident
+                }
+                _ => None,
+            })?;
+        summarize(
+            id,
+            &records,
             PresentLeaders::Unknown,
-            entries.last()?.record.wall_ms,
             DEFAULT_SESSION_TIMEOUT,
         )
+        .next()
+    }
+
+    fn story(&self) -> Option<IncidentStory> {
+        let summary = self.summary_of_fault()?;
+        Some(IncidentStory::new(
+            &summary,
+            &self.indexed_records(),
+            DEFAULT_SESSION_TIMEOUT,
+        ))
+    }
+
+    fn indexed_records(&self) -> Vec<IndexedRecord<'_>> {
+        let records = self.player.records().iter();
+        records.map(|(index, record)| (*index, record)).collect()
     }
 }

@@ -415,7 +415,7 @@ fn what_tanist_did(incident: &IncidentView) -> Text {
         _ if *failed_over && *kind == FindingKind::SlowFollower => {
             "Tanist has taken it out of the ISRs.".into()
         }
-        _ if *failed_over => "Tanist has moved the leadership to other brokers.".into(),
+        _ if *failed_over => "Tanist has let other brokers take over.".into(),
         (
             Some(IncidentState::NoAction(Inaction::NoPlan(
                 NoPlan::NothingAffected | NoPlan::LeftInIsr(_),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::group::GroupsView;
 use tanist_model::answer::incident::{
-    IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, PresentLeaders,
-    summarize,
+    IncidentReport, IncidentResponse, IncidentSummary, IncidentsView, IndexedRecord,
+    InterventionKind, PageReport, PresentLeaders, summarize,
 };
 use tanist_model::audit::cost::{Cost, silence_before};
 use tanist_model::audit::write_outage::WriteStop;
@@ -135,43 +135,57 @@ pub fn incident_story(
         .chain(others)
         .map(|entry| (entry.index, &entry.record))
         .collect();
-    let names = TopicNames::from_records(all.values().copied()).brief();
     let all = Vec::from_iter(all);
-    let summary = &summarize(id, &all, present, session_timeout).next()?;
-
-    let report = summary.report.clone();
-    let (decision, outcome) = summary.failover.unzip();
-    let finding = decision.and_then(|decision| decision.finding.as_ref());
-    let finding = finding.unwrap_or(summary.opening.1);
-    let choices = decision
-        .and_then(|decision| decision.plan.as_ref())
-        .map(|plan| &plan.choices);
+    let summary = summarize(id, &all, present, session_timeout).next()?;
 
     Some(IncidentStory {
-        headline: headline(&report),
-        answers: FirstAnswers::new(summary, &names),
-        problem: capitalized(&sentences::problem(report.kind, report.broker)),
-        reason: reason(&report),
-        cost_notes: cost_notes(&report)
-            .into_iter()
-            .map(|note| full_sentence(&note))
-            .collect(),
-        stages: outcome
-            .flatten()
-            .map(|outcome| stages(outcome, finding, decision.map(silence_before)))
-            .map(|stages| with_approval(stages, report.cost))
-            .unwrap_or_default(),
-        votes: votes(finding),
-        signs: sentences::gray_evidence(finding)
-            .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
-        plan: decision.and_then(|decision| plan_facts(decision, &summary.reviews, &names)),
-        choices: choices
-            .map(|choices| ChoicesText::new(choices, &names, SUMMARY_LINES_MAX))
-            .unwrap_or_default(),
         records: record_texts(entries, now_wall_ms),
-        report,
-        session_timeout,
+        ..IncidentStory::new(&summary, &all, session_timeout)
     })
+}
+
+impl IncidentStory {
+    /// Words a summary. `records` only give the names of the topics, and are not listed.
+    pub fn new(
+        summary: &IncidentSummary<'_>,
+        records: &[IndexedRecord<'_>],
+        session_timeout: Duration,
+    ) -> Self {
+        let names = &TopicNames::from_records(records.iter().map(|(_, record)| *record)).brief();
+        let report = summary.report.clone();
+        let (decision, outcome) = summary.failover.unzip();
+        let finding = decision.and_then(|decision| decision.finding.as_ref());
+        let finding = finding.unwrap_or(summary.opening.1);
+        let choices = decision
+            .and_then(|decision| decision.plan.as_ref())
+            .map(|plan| &plan.choices);
+
+        Self {
+            headline: headline(&report),
+            answers: FirstAnswers::new(summary, names),
+            problem: capitalized(&sentences::problem(report.kind, report.broker)),
+            reason: reason(&report),
+            cost_notes: cost_notes(&report)
+                .into_iter()
+                .map(|note| full_sentence(&note))
+                .collect(),
+            stages: outcome
+                .flatten()
+                .map(|outcome| stages(outcome, finding, decision.map(silence_before)))
+                .map(|stages| with_approval(stages, report.cost))
+                .unwrap_or_default(),
+            votes: votes(finding),
+            signs: sentences::gray_evidence(finding)
+                .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
+            plan: decision.and_then(|decision| plan_facts(decision, &summary.reviews, names)),
+            choices: choices
+                .map(|choices| ChoicesText::new(choices, names, SUMMARY_LINES_MAX))
+                .unwrap_or_default(),
+            records: Vec::new(),
+            report,
+            session_timeout,
+        }
+    }
 }
 
 fn headline(report: &IncidentReport) -> String {
