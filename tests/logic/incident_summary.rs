@@ -1,18 +1,22 @@
-//! Holds what `why`, the incident's page and `report` say against the one summary. The incidents
-//! were recorded on real brokers, and have one fault or several at once.
+//! Holds what `why`, the incident's page, `report`, alerts and the demo say against the one
+//! summary. The incidents have one fault or several at once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::recorded::{from_export, recorded, records};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::incident::{IncidentReport, IncidentSummary, PresentLeaders, summarize};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
+use tanist_sim::demo::{Demo, TimeSource, WritePause};
+use tanist_sim::reviewer::SimulatedReviewer;
 use tanist_text::render::{self, ReadFrom};
 
 #[test]
-fn all_outputs_have_the_facts_of_the_summary() {
+fn answers_about_real_brokers_have_the_facts_of_the_summary() {
     let mut with_other_brokers = 0;
     let mut with_recovery = 0;
     for file in recorded() {
@@ -47,9 +51,98 @@ fn all_outputs_have_the_facts_of_the_summary() {
     assert!(with_other_brokers > 0 && with_recovery > 0);
 }
 
+#[test]
+fn outputs_about_played_faults_have_the_facts_of_the_summary() {
+    let cases: [(&[&str], usize); 6] = [
+        (&["kill b1"], 1),
+        (&["hang b2"], 1),
+        (&["disk-stall b2"], 1),
+        (&["kill b1", "heal b1", "kill b1"], 1),
+        (&["kill b1", "kill b2"], 2),
+        (&["kill b1", "client-cut b3"], 2),
+    ];
+    for (faults, incidents) in cases {
+        let mut demo = Demo::new(1, 0, 6, 0, SimulatedReviewer::Off);
+        demo.advance(Duration::from_secs(15));
+        for fault in faults {
+            demo.execute(fault);
+            demo.advance(Duration::from_secs(15));
+        }
+
+        let records = demo.records_after(RecordIndex(0)).cloned();
+        let all: Vec<(RecordIndex, Record)> = (1..).map(RecordIndex).zip(records).collect();
+        let indexed: Vec<_> = all.iter().map(|(index, record)| (*index, record)).collect();
+        let ids: BTreeSet<_> = all.iter().filter_map(|(_, one)| one.incident).collect();
+        let summaries = Vec::from_iter(ids.into_iter().filter_map(|id| {
+            summarize(
+                id,
+                &indexed,
+                PresentLeaders::Unknown,
+                DEFAULT_SESSION_TIMEOUT,
+            )
+            .next()
+        }));
+        assert_eq!(summaries.len(), incidents, "{faults:?}");
+
+        for summary in &summaries {
+            check_text(&why(summary.report.id, &all), summary);
+            check_text(&page(summary.report.id, &all), summary);
+            check_alert(&all, summary);
+        }
+        check_demo(&demo, summaries.last().unwrap());
+    }
+}
+
+/// Checks the newest alert of an incident. Brokers that fail together share that of the first one.
+fn check_alert(all: &[(RecordIndex, Record)], summary: &IncidentSummary<'_>) {
+    let report = &summary.report;
+    let alerts = all.iter().filter_map(|(_, record)| match &record.body {
+        Body::Alert { alert } if alert.incident.is_some_and(|id| id <= report.id) => Some(alert),
+        _ => None,
+    });
+    let alert = alerts.max_by_key(|alert| alert.incident).unwrap();
+
+    // An alert is about the present, so it leaves out a successor that has failed too.
+    let failed = Vec::from_iter(summary.leaders.failed_too.iter().map(|one| one.broker));
+    let mut facts = Vec::new();
+    for (leader, _) in summary.leaders.takeovers.chosen.values() {
+        if failed.is_empty() {
+            facts.push(format!("{leader} took over"));
+        } else if !failed.contains(leader) {
+            facts.push(format!("is now with {leader}"));
+        }
+    }
+    facts.push(render::sentences::problem(report.kind, report.broker));
+    facts.push(match report.cost.unwrap().writes {
+        WriteStop::Ongoing(_) => "refuse acks=all writes".to_owned(),
+        writes => render::writes_text(writes),
+    });
+    assert_told(
+        &format!("{} {}", alert.title, alert.details.join(" ")),
+        facts,
+    );
+}
+
+/// The demo shows the last fault. A time that the summary lacks must be marked as the simulator's.
+fn check_demo(demo: &Demo, summary: &IncidentSummary<'_>) {
+    let view = demo.view();
+    assert_eq!(view.story.unwrap().report, summary.report);
+
+    let cost = summary.report.cost.unwrap();
+    let known = [
+        cost.writes.definite(),
+        cost.kafka_alone.and_then(|alone| alone.time()),
+    ];
+    let shown = view.race.unwrap().pauses.map(|pause| match pause {
+        WritePause::Over(time, source) if source != TimeSource::Simulator => Some(time),
+        _ => None,
+    });
+    assert_eq!(shown, known);
+}
+
 fn check_text(text: &str, summary: &IncidentSummary<'_>) {
     let report = &summary.report;
-    let mut facts = Vec::new();
+    let mut facts = vec![render::sentences::problem(report.kind, report.broker)];
     if let Some(cost) = report.cost {
         facts.push(render::writes_text(cost.writes));
         facts.push(format!(
@@ -66,7 +159,11 @@ fn check_text(text: &str, summary: &IncidentSummary<'_>) {
     let taken = summary.leaders.takeovers.chosen.values();
     facts.extend(taken.map(|(leader, _)| leader.to_string()));
     facts.extend(report.other_brokers.iter().map(ToString::to_string));
+    assert_told(text, facts);
+}
 
+#[track_caller]
+fn assert_told(text: &str, facts: Vec<String>) {
     for fact in facts {
         let is_told = text.to_lowercase().contains(&fact.to_lowercase());
         assert!(is_told, "{fact:?} is missing in:\n{text}");

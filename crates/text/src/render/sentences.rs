@@ -10,7 +10,9 @@ mod plans;
 mod remedies;
 
 pub use candidates::ineligible;
-pub use findings::{catch_up, gray_evidence, past_problem, reachability, transition_text, vote};
+pub use findings::{
+    catch_up, gray_evidence, past_problem, problem, reachability, transition_text, vote,
+};
 pub use obstacles::{inaction, observe_only, pause_file, unfit_to_lead};
 pub use outcomes::{not_sent, outcome, refusal, resolution, withdrawal};
 
@@ -18,7 +20,7 @@ pub(super) use candidates::{
     NO_ACKS_ALL_LOSS, candidate, deleted_records, deleted_suffix, few_brokers,
     unknown_acks_one_loss,
 };
-pub(super) use findings::{diagnosis, evidence, finding, gray_vote, problem, unreachable_votes};
+pub(super) use findings::{diagnosis, evidence, finding, gray_vote, unreachable_votes};
 pub(super) use obstacles::{
     SINGLE_NODE, blocking_followers, brokers_too_slow, copy_obstacle, objection, objections,
     people, ruling,

@@ -10,7 +10,7 @@ use crate::render::formatting::{count_text, duration_text, escape, join_and, joi
 use crate::render::kafka::probe_errors::probe_error_name;
 
 /// Says what is wrong with a broker: "b1 has crashed".
-pub(in crate::render) fn problem(kind: FindingKind, broker: BrokerId) -> String {
+pub fn problem(kind: FindingKind, broker: BrokerId) -> String {
     kind.problem(&broker.to_string())
 }
 
