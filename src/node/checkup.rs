@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use super::kafka_access::KafkaAccess;
 use crate::adapters::kafka::wire::{
@@ -28,6 +30,8 @@ use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_text::render::escape;
 
 pub(crate) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+const WEB_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For all questions together.
 const NODE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -234,9 +238,40 @@ impl From<ConnectError> for CommandError {
     }
 }
 
-/// Like [`try_connect`], for a command.
+/// Like [`try_connect`], for a command. It also looks for a web server at the address, which a node
+/// must not do again and again to a broker that hangs.
 pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView)> {
-    Ok(try_connect(kafka).await.map_err(CommandError::from)?)
+    let mut error = match try_connect(kafka).await {
+        Ok(connected) => return Ok(connected),
+        Err(error) => error,
+    };
+
+    if let ConnectError::Unreachable(message) = &mut error
+        && let Some(endpoint) = kafka.brokers.first()
+        && is_web_server(endpoint).await
+    {
+        *message = format!(
+            "{endpoint} is a web server, and not a Kafka broker: give kafka.bootstrap.servers the \
+             port of a broker's listener, usually 9092"
+        );
+    }
+    Err(CommandError::from(error).into())
+}
+
+/// Many web servers do not answer a Kafka request at all, because they wait for the end of a line.
+/// A broker takes an HTTP request for one that is too large, and closes the connection.
+async fn is_web_server(endpoint: &Endpoint) -> bool {
+    const HTTP: &[u8; 5] = b"HTTP/";
+    let beginning = async {
+        let mut stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+        stream.write_all(b"HEAD / HTTP/1.0\r\n\r\n").await?;
+        let mut beginning = [0; HTTP.len()];
+        stream.read_exact(&mut beginning).await?;
+        Ok::<_, std::io::Error>(beginning)
+    };
+
+    let answer = tokio::time::timeout(WEB_SERVER_TIMEOUT, beginning).await;
+    matches!(answer, Ok(Ok(beginning)) if beginning == *HTTP)
 }
 
 /// Connects to a broker at the address that Kafka itself tells clients. Clients use only these, so

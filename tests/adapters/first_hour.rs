@@ -155,3 +155,16 @@ fn make_targets_of_the_readme_exist() {
         assert!(exists, "the Makefile has no target {target}");
     }
 }
+
+/// The port of a Kafka UI or a REST proxy is easily taken for that of a broker.
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_recognises_a_web_server() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, axum::Router::new()).into_future());
+
+    let doctor = format!("! target/debug/tanist doctor --bootstrap-server {address}");
+    let printed = Shell::start().run(&doctor);
+    let diagnosis = format!("{address} is a web server");
+    assert!(printed.contains(&diagnosis), "{printed}");
+}
