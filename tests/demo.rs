@@ -235,18 +235,30 @@ async fn first_command_shows_the_review_of_a_model() {
     let (head, body) = model.requests().remove(0);
     assert!(head.to_lowercase().contains("bearer sk-env"), "{head}");
     assert_eq!(body["model"], "scripted");
+    let question = body["messages"][1]["content"].as_str().unwrap();
+    assert_in_order(
+        question,
+        &["replace leader b1 with b3", "b1 is unreachable"],
+    );
+}
 
-    // The README quotes parts of this question.
-    let (_, quotation) = include_str!("../README.md")
-        .split_once("```text\nPlan:")
+/// The model's words in the README are made up, but Tanist's words around them are not.
+#[tokio::test(flavor = "multi_thread")]
+async fn review_looks_as_in_the_readme() {
+    let (_, example) = include_str!("../README.md")
+        .split_once("```text\n")
         .unwrap();
-    let (quotation, _) = quotation.split_once("```").unwrap();
-    let parts: Vec<&str> = quotation
-        .lines()
-        .flat_map(|line| line.split("..."))
-        .map(str::trim)
-        .collect();
-    assert_in_order(body["messages"][1]["content"].as_str().unwrap(), &parts);
+    let (example, _) = example.split_once("```").unwrap();
+    let words = example.split('"').nth(1).unwrap();
+    let answer = serde_json::json!({
+        "assessment": words, "because": [], "breaks": [], "verdict": "approve",
+    });
+    let model =
+        mock::Mock::start(move |_: &serde_json::Value| mock::said(&answer.to_string())).await;
+
+    let printed = first_command_with(&openai_variables(&model), &["--llm-model", "scripted"]).await;
+    let parts = example.lines().flat_map(|line| line.split("NAME"));
+    assert_in_order(&printed, &Vec::from_iter(parts));
 }
 
 #[tokio::test(flavor = "multi_thread")]
