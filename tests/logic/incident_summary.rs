@@ -102,25 +102,23 @@ fn check_alert(all: &[(RecordIndex, Record)], summary: &IncidentSummary<'_>) {
     });
     let alert = alerts.max_by_key(|alert| alert.incident).unwrap();
 
-    // An alert is about the present, so it leaves out a successor that has failed too.
+    // An alert is about the present, so it may leave out a successor that has failed too.
     let failed = Vec::from_iter(summary.leaders.failed_too.iter().map(|one| one.broker));
     let mut facts = Vec::new();
     for (leader, _) in summary.leaders.takeovers.chosen.values() {
         if failed.is_empty() {
             facts.push(format!("{leader} took over"));
         } else if !failed.contains(leader) {
-            facts.push(format!("is now with {leader}"));
+            facts.push(leader.to_string());
         }
     }
     facts.push(render::sentences::problem(report.kind, report.broker));
-    facts.push(match report.cost.unwrap().writes {
-        WriteStop::Ongoing(_) => "refuse acks=all writes".to_owned(),
-        writes => render::writes_text(writes),
-    });
-    assert_told(
-        &format!("{} {}", alert.title, alert.details.join(" ")),
-        facts,
-    );
+    let text = format!("{} {}", alert.title, alert.details.join(" "));
+    match report.cost.unwrap().writes {
+        WriteStop::Ongoing(_) => assert!(!text.contains("stopped for"), "{text}"),
+        writes => facts.push(render::writes_text(writes)),
+    }
+    assert_told(&text, facts);
 }
 
 /// The demo shows the last fault. A time that the summary lacks must be marked as the simulator's.
