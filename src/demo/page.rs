@@ -375,18 +375,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
     match with {
         WritePause::None => (Sign::Good, format!("{happened}, but writes go on."), kafka),
         WritePause::Over(..) | WritePause::UntilRepaired(..) => {
-            let report = view.story.as_ref().map(|story| &story.report);
-            let has_led = report.is_some_and(|report| report.partitions_led > 0);
-            let who = match report.map(|report| &report.response) {
-                Some(IncidentResponse::MovedLeadership { .. }) if !has_led => {
-                    format!("Tanist has taken {broker} out of the ISRs.")
-                }
-                Some(IncidentResponse::MovedLeadership { .. }) => {
-                    format!("Tanist has given the partitions of {broker} to other brokers.")
-                }
-                None | Some(IncidentResponse::Unfinished) => String::new(),
-                Some(_) => "Kafka itself did that: Tanist did not act.".to_owned(),
-            };
+            let who = who_has_helped(view);
             let more = format!("{who} {kafka}{}", running_clients(race.kind.into()));
             (
                 Sign::Good,
@@ -402,6 +391,24 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             format!("{happened}, and some partitions refuse writes."),
             kafka,
         ),
+    }
+}
+
+fn who_has_helped(view: &DemoView) -> String {
+    let Some(report) = view.story.as_ref().map(|story| &story.report) else {
+        return String::new();
+    };
+
+    let broker = report.broker;
+    match report.response {
+        IncidentResponse::MovedLeadership { .. } if report.partitions_led == 0 => {
+            format!("Tanist has taken {broker} out of the ISRs.")
+        }
+        IncidentResponse::MovedLeadership { .. } => {
+            format!("Tanist has given the partitions of {broker} to other brokers.")
+        }
+        IncidentResponse::Unfinished => String::new(),
+        _ => "Kafka itself did that: Tanist did not act.".to_owned(),
     }
 }
 
