@@ -451,6 +451,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
 
     fn step(&mut self, event: Event) {
         let effects = self.controller.step((self.now)(), event);
+        self.controller.step_ended((self.now)().at);
         for effect in effects {
             self.execute(effect);
         }

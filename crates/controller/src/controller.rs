@@ -176,6 +176,14 @@ impl Controller {
         std::mem::take(&mut self.effects)
     }
 
+    /// Takes the time at which [`Self::step`] has returned, because the controller reads no clock.
+    /// The simulator, whose steps take no time, need not call this.
+    pub fn step_ended(&mut self, at: Timestamp) {
+        if let Some(leader) = &mut self.leader {
+            leader.pause_after_planning(at);
+        }
+    }
+
     /// Returns the replicated state, for Raft snapshots and for the store.
     pub fn state(&self) -> &State {
         &self.state

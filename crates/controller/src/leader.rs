@@ -52,12 +52,7 @@ use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
 
-/// How long the leader does not decide after it made a plan, for each partition of the cluster.
-/// Planning takes 0.4 µs per partition, and after a failure in a large cluster, many reports arrive
-/// at once.
-const PLANNING_PAUSE_PER_PARTITION: Duration = Duration::from_nanos(500);
-
-/// Shorter pauses are left out.
+/// A round that has planned for a shorter time is followed by no pause.
 const PLANNING_PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// How long the leader does not decide while another node takes over. An election takes no longer.
@@ -89,6 +84,8 @@ pub(super) struct Leader {
     requests: Vec<WaitingRequest>,
     decision_due_at: Timestamp,
     decide_not_before: Timestamp,
+    /// When the present step began, if it has made a plan.
+    planning_began_at: Option<Timestamp>,
 }
 
 /// An operator's request that is not carried out yet.
@@ -140,6 +137,7 @@ impl Leader {
             requests: Vec::new(),
             decision_due_at: now,
             decide_not_before: now,
+            planning_began_at: None,
         };
 
         context.observations.tracker.renew_traffic_probes();
@@ -648,7 +646,7 @@ impl Leader {
             .iter()
             .any(|evaluated| evaluated.planned.plan().is_some())
         {
-            self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
+            self.planning_began_at = Some(context.now.at);
         }
 
         let found: Vec<BrokerId> = findings
@@ -844,10 +842,16 @@ impl Leader {
         }
     }
 
-    fn pause_after_planning(&mut self, now: Timestamp, partitions: usize) {
-        let pause = PLANNING_PAUSE_PER_PARTITION
-            .saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
-        if pause >= PLANNING_PAUSE_MIN {
+    /// Lets the leader not decide for as long as its last round took, if that has made a plan.
+    ///
+    /// Each report starts a round, and each round plans again while a failure lasts. With thousands
+    /// of partitions or a slow machine, the reports come faster than that. Without a pause, the
+    /// leader would read nothing else, not even Kafka's answer to the running plan.
+    pub(super) fn pause_after_planning(&mut self, now: Timestamp) {
+        if let Some(began_at) = self.planning_began_at.take()
+            && now.since(began_at) >= PLANNING_PAUSE_MIN
+        {
+            let pause = now.since(began_at).min(ROUND_INTERVAL);
             self.decide_not_before = now.plus(pause);
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::fixtures::{GONE, auto, failed_over, failing_over, quick_failback};
 use super::world::World;
-use crate::event::Event;
+use crate::event::{Event, PauseFile};
 use crate::timing::TICK_INTERVAL;
 use tanist_failover::fixture::partition;
 use tanist_failover::policy::{Limits, Mode};
@@ -35,6 +35,23 @@ fn failing_back() -> World {
     let mut world = failed_over(quick_failback(Mode::Auto));
     world.revive();
     world
+}
+
+#[test]
+fn slow_planning_delays_the_next_round() {
+    for (planning_ms, sent_at_once) in [(1, 1), (200, 0)] {
+        let mut world = auto();
+        world.event(Event::PauseFile(PauseFile::Present));
+        world.kill_and_commit();
+        world.skip(Duration::from_millis(planning_ms));
+        world.controller.step_ended(world.now().at);
+
+        world.event(Event::PauseFile(PauseFile::Absent));
+        world.commit();
+        assert_eq!(world.sent.len(), sent_at_once, "{planning_ms} ms");
+        world.pass_and_commit(Duration::from_millis(250));
+        assert_eq!(world.sent.len(), 1, "{planning_ms} ms");
+    }
 }
 
 #[test]
