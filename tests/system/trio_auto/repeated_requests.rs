@@ -43,6 +43,8 @@ const SENT_WITHIN: Duration = Duration::from_secs(12);
 const TRIGGER_INTERVAL: Duration = Duration::from_millis(1);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
+const ALTERED: &str = "Successfully altered ";
+
 /// When the active controller begins to pause.
 #[derive(Debug, Clone, Copy)]
 enum Moment {
@@ -151,7 +153,7 @@ async fn play_round(testbed: &AutoTestbed, moment: Moment, pause: Duration, befo
     hold_requests(cluster, matches!(moment, Moment::BeforeRequest));
 
     let deadline = cluster.inject(&Fault::kill(VICTIM)).unwrap() + SENT_WITHIN;
-    while clock::now() < deadline {
+    loop {
         let has_come = match moment {
             Moment::BeforeRequest => cluster.held_reassignment().is_some(),
             Moment::BeforeAnswer => failover_runs(log.read()) > 0,
@@ -159,6 +161,11 @@ async fn play_round(testbed: &AutoTestbed, moment: Moment, pause: Duration, befo
         if has_come {
             break;
         }
+        assert!(
+            clock::now() < deadline,
+            "no fast failover has reached the moment {moment:?}; the controller has logged {:#?}",
+            Vec::from_iter(log.read().lines().filter(|line| line.contains(ALTERED)))
+        );
         // Blocks, so that `collect_losses` cannot take this thread at the wrong moment.
         std::thread::sleep(TRIGGER_INTERVAL);
     }
@@ -212,7 +219,7 @@ async fn collect_losses(
 /// Counts lines like "Successfully altered 6000 out of 6000 partition reassignment(s)". Only a fast
 /// failover has more entries than there are partitions.
 fn failover_runs(log: &str) -> usize {
-    log.split("Successfully altered ")
+    log.split(ALTERED)
         .skip(1)
         .filter_map(|rest| rest.split(' ').nth(3)?.parse::<usize>().ok())
         .filter(|entries| *entries > PARTITIONS)
