@@ -2,6 +2,7 @@
 """Runs the long tests that have not passed for this code yet. `make soak` calls it.
 
 Results and logs are kept in TARGET/soak/STATE, where STATE is a hash of the files that a part depends on, at build time.
+The summary of each part also goes into docs/internals/soak.md.
 """
 
 import argparse
@@ -26,6 +27,8 @@ CARGO_TEST = ["cargo", "test", "--locked", "--workspace", "--features", FEATURES
 MAKE = ["make", "--no-print-directory"]
 # These files count only for the parts that name them in `reads`. All other files count for every part.
 DOCUMENTS = r".*\.md$|benches/results/|docs/images/"
+# The soak writes this file itself, so it counts for no part.
+TABLE = Path("docs/internals/soak.md")
 # The lab needs some seconds to unfreeze and unmount its disks. SIGKILL would leave them frozen.
 CLEANUP_SECONDS_MAX = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -150,7 +153,7 @@ def code_states(parts, scale):
     """Returns a hash for each part. It covers the files themselves, so that a commit or a rebase alone keeps all results."""
     names = output_of(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
     digests = {part: hashlib.sha256(str(scale if PARTS[part].scales else 1).encode()) for part in parts}
-    for name in sorted(set(names.split("\0"))):
+    for name in sorted(set(names.split("\0")) - {str(TABLE)}):
         with contextlib.suppress(FileNotFoundError, IsADirectoryError):
             entry = name.encode() + hashlib.sha256(Path(name).read_bytes()).digest()
             for part, digest in digests.items():
@@ -158,6 +161,13 @@ def code_states(parts, scale):
                 if not re.match(DOCUMENTS, name) or (reads and re.match(reads, name)):
                     digest.update(entry)
     return {part: digest.hexdigest()[:12] for part, digest in digests.items()}
+
+
+def code_commit():
+    """Returns the last commit that has changed more than documents. Results outlive the later ones."""
+    code = ["--", ".", ":!*.md", ":!benches/results", ":!docs/images"]
+    commit = output_of(["git", "log", "-1", "--abbrev=8", "--format=%h", *code]).strip()
+    return f"{commit} with changes" if output_of(["git", "status", "--porcelain", *code]) else commit
 
 
 def part_of(suite, case):
@@ -318,6 +328,23 @@ def summarise(parts, suites, results):
     return collections.Counter(result.verdict for _, result in rows)
 
 
+def write_table(parts, suites, results, commit):
+    """Replaces the rows of the parts that have results for this code. The other rows keep their older commit."""
+    introduction, _, table = TABLE.read_text().partition("\n| ")
+    rows = {line.split()[1]: line for line in table.splitlines()[2:]}
+    for part in parts:
+        own = [results.read(suite, case) for suite in suites if suite.part == part for case in suite.cases]
+        counts = collections.Counter(result.verdict for result in own)
+        if counts[NOT_RUN] < len(own):
+            minutes = f"{sum(result.seconds for result in own) / 60:.1f}"
+            cells = [part, commit, len(own), counts[FAILED], counts[FLAKY], counts[NOT_RUN] + counts[SKIPPED], minutes]
+            rows[part] = f"| {' | '.join(map(str, cells))} |"
+
+    lines = [introduction, "| part | commit | cases | failed | flaky | not run | minutes |", "| --- | --- |" + " ---: |" * 5]
+    lines += [rows.get(part, f"| {part} | never | | | | | |") for part in PARTS]
+    TABLE.write_text("\n".join(lines) + "\n")
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--budget", type=float, default=math.inf, metavar="MINUTES")
@@ -345,11 +372,14 @@ def main():
         print("Building.")
         suites = build(parts, options.scale)
     results = Results(states)
+    commit = code_commit()
 
     with contextlib.suppress(KeyboardInterrupt):
         run(suites, results, options.only, time.monotonic() + 60 * options.budget)
 
     counts = summarise(parts, suites, results)
+    if options.scale == 1:
+        write_table(parts, suites, results, commit)
     if outdated := [part for part, state in code_states(parts, options.scale).items() if state != states[part]]:
         print(f"Files have changed since the build. Run these parts again for the new code: {', '.join(outdated)}.")
     if counts[FAILED] or counts[FLAKY]:
