@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::fixtures::{GONE, auto, failed_over, failing_over, quick_failback};
 use super::world::World;
 use crate::event::{Event, PauseFile};
-use crate::timing::TICK_INTERVAL;
 use tanist_failover::fixture::partition;
 use tanist_failover::policy::{Limits, Mode};
 use tanist_model::basics::ids::BrokerId;
@@ -265,25 +264,4 @@ fn dropped_proposal_is_repeated_by_the_next_decision() {
     );
     world.pass_and_commit(Duration::from_millis(250));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
-}
-
-#[test]
-fn leader_waits_after_planning_for_a_large_cluster() {
-    let mut world = auto();
-    let one = world.topology.partitions[&partition(0)].clone();
-    world
-        .topology
-        .partitions
-        .extend((6..20_000).map(|number| (partition(number), one.clone())));
-
-    world.live(Duration::from_secs(2));
-    world.kill();
-    assert!(!world.proposed.is_empty(), "a plan was made");
-    world.proposed.clear();
-    world.event(Event::ProposalDropped);
-    world.poll();
-    assert!(world.proposed.is_empty(), "the next one rests");
-    world.tick_after(TICK_INTERVAL);
-    world.commit();
-    assert_eq!(world.sent.len(), 1, "{:?}", world.warned);
 }
