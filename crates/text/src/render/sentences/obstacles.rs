@@ -35,7 +35,7 @@ pub fn observe_only() -> Text {
 pub(in crate::render) const SINGLE_NODE: &str = "A single node only observes. To act, Tanist needs three \
     nodes, because two must see a failure (docs/guides/install.md).";
 
-/// Returns a sentence for each objection. Those about a broker that is not in sync become one,
+/// Returns a sentence for each objection. Those about a broker that cannot lead become one,
 /// however many partitions it has.
 pub(in crate::render) fn objections<'a>(
     all: impl IntoIterator<Item = &'a Objection>,
@@ -53,7 +53,7 @@ pub(in crate::render) fn objections<'a>(
     }
 
     for (target, partitions) in not_in_sync {
-        sentences.push(not_in_sync_text(
+        sentences.push(cannot_lead_text(
             target,
             &names.partitions(&partitions.into_iter().collect()),
         ));
@@ -62,8 +62,8 @@ pub(in crate::render) fn objections<'a>(
     sentences
 }
 
-fn not_in_sync_text(broker: BrokerId, partitions: &str) -> String {
-    format!("{broker} is not in sync for {partitions}")
+fn cannot_lead_text(broker: BrokerId, partitions: &str) -> String {
+    format!("{broker} cannot lead {partitions} (unreachable, or not in sync)")
 }
 
 #[expect(clippy::too_many_lines, reason = "one sentence for each objection")]
@@ -150,7 +150,7 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
             )
         }
         Objection::TargetNotInSync { partition, target } => {
-            not_in_sync_text(*target, &names.partition(partition))
+            cannot_lead_text(*target, &names.partition(partition))
         }
         Objection::NotAPermutation { partition } => {
             format!(
@@ -335,7 +335,7 @@ fn nothing_to_do(kind: FindingKind) -> Text {
 /// Says what keeps these partitions from their original leaders.
 fn restore_obstacle(obstacle: &RestoreObstacle, partitions: &str) -> String {
     match obstacle {
-        RestoreObstacle::NotInSync(broker) => not_in_sync_text(*broker, partitions),
+        RestoreObstacle::NotInSync(broker) => format!("{broker} is not in sync for {partitions}"),
         RestoreObstacle::TooFewInSync(missing) => format!(
             "too few replicas of {partitions} are in sync without {}",
             join_and(missing)
