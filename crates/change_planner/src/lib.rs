@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub use self::advice::advise;
 use self::cluster::Cluster;
 pub use self::effect::{change_effect, may_undo_itself, measure};
-pub use self::progress::{NextStep, next_step};
+pub use self::progress::{NextStep, leaves_leadership, next_step};
 pub use self::queue::{
     basis_holds, copy_refusal, expected_replicas, misses_partitions, readings_after,
 };

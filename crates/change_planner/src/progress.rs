@@ -6,7 +6,9 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{Topology, has_same_brokers};
+use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
+
+use crate::moved_partitions;
 
 /// What a running change does next, as [`next_step`] finds it from the present topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -181,14 +183,7 @@ fn has_leader(change: &ReplicaChange, request: &ChangeRequest, topology: &Topolo
         return true;
     };
 
-    // Somebody else may have moved the partition, or its new leader may have failed. The change
-    // does not wait for that.
-    let is_same = has_same_brokers(&partition.replicas, &change.to);
-    let can_lead = change
-        .to
-        .first()
-        .is_some_and(|broker| partition.isr.contains(broker));
-    if !is_same || !can_lead {
+    if is_skipped(change, partition) {
         return true;
     }
 
@@ -200,4 +195,31 @@ fn has_leader(change: &ReplicaChange, request: &ChangeRequest, topology: &Topolo
         wanted.sort_by_key(|replica| *replica != leader);
     }
     partition.replicas == wanted && partition.leader == wanted.first().copied()
+}
+
+/// Somebody else may have moved the partition, or its new leader may have failed. A move of leaders
+/// does not wait for that.
+fn is_skipped(change: &ReplicaChange, partition: &Partition) -> bool {
+    let can_lead = change
+        .to
+        .first()
+        .is_some_and(|broker| partition.isr.contains(broker));
+    !can_lead || !has_same_brokers(&partition.replicas, &change.to)
+}
+
+/// Returns whether a demotion has skipped a partition that one of its brokers still leads.
+///
+/// The leader alone would not show that: late metadata has the old leader after an election, too.
+pub fn leaves_leadership(plan: &ChangePlan, topology: &Topology) -> bool {
+    let ChangeRequest::Demote { brokers, .. } = &plan.request else {
+        return false;
+    };
+
+    moved_partitions(plan).any(|change| {
+        let partition = topology.partitions.get(&change.partition);
+        partition.is_some_and(|partition| {
+            let leader = partition.leader;
+            leader.is_some_and(|leader| brokers.contains(&leader)) && is_skipped(change, partition)
+        })
+    })
 }

@@ -19,8 +19,8 @@ use crate::failover::review::{PlanContext, awaited_outcome, request_review_once}
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_change_planner::{
-    NextStep, ThrottleWatch, basis_holds, copy_refusal, misses_partitions, moved_partitions,
-    next_step, recovery_stop, set_throttle,
+    NextStep, ThrottleWatch, basis_holds, copy_refusal, leaves_leadership, misses_partitions,
+    moved_partitions, next_step, recovery_stop, set_throttle,
 };
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
@@ -349,7 +349,9 @@ fn final_status(change: &Change, round: &DecisionContext<'_, '_>) -> Option<Chan
         return Some(unfinished);
     }
 
-    if misses_partitions(&change.plan, &snapshot.topology) {
+    if misses_partitions(&change.plan, &snapshot.topology)
+        || leaves_leadership(&change.plan, &snapshot.topology)
+    {
         return Some(unfinished);
     }
 
