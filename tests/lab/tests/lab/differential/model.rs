@@ -349,11 +349,19 @@ impl ModelRunner {
 
     /// Sends all requests at once, each on its own connection, and waits for each answer or
     /// timeout.
-    fn gather<K: Clone>(
+    fn gather<K>(
         &mut self,
         requests: Vec<(K, Endpoint, ClusterRequest, Duration)>,
     ) -> Vec<(K, Result<Answer, ReadError>)> {
-        let mut pending_calls: Vec<PendingCall<K>> = Vec::new();
+        let pending_calls = self.send_all(requests);
+        self.await_all(pending_calls)
+    }
+
+    fn send_all<K>(
+        &mut self,
+        requests: Vec<(K, Endpoint, ClusterRequest, Duration)>,
+    ) -> Vec<PendingCall<K>> {
+        let mut pending_calls = Vec::new();
         for (key, to, request, timeout) in requests {
             self.clients += 1;
             let connection_id = ConnectionId::new(Client::Application(self.clients), to);
@@ -366,6 +374,13 @@ impl ModelRunner {
             });
         }
 
+        pending_calls
+    }
+
+    fn await_all<K>(
+        &mut self,
+        mut pending_calls: Vec<PendingCall<K>>,
+    ) -> Vec<(K, Result<Answer, ReadError>)> {
         let mut answers = Vec::new();
         while !pending_calls.is_empty() {
             self.received.extend(self.kafka.take_deliveries());
@@ -396,7 +411,7 @@ impl ModelRunner {
                 continue;
             }
 
-            self.pass_to(at);
+            self.pass_to(at.max(self.now));
             let pending = pending_calls.remove(index);
             let answer = if arrived.is_some() {
                 self.answer_of(&pending)
@@ -645,7 +660,12 @@ impl ModelRunner {
             }
         }
 
-        for (key, answer) in as_one_request(self.gather(requests)) {
+        // The lab takes its samples while it waits for the answers. A longer reading would shorten
+        // the wait that follows it.
+        let pending_calls = self.send_all(requests);
+        reading.metadata_lag = self.sample_metadata_lag();
+
+        for (key, answer) in as_one_request(self.await_all(pending_calls)) {
             match key {
                 ProbeKey::View(broker) => self.view(broker, answer, reading),
                 ProbeKey::Produce(cell, broker, acks) => {
@@ -659,7 +679,6 @@ impl ModelRunner {
             }
         }
 
-        reading.metadata_lag = self.sample_metadata_lag();
         self.pass(REPLICATION_WAIT);
         let partitions: Vec<PartitionId> = self.cells.iter().map(|cell| self.id(*cell)).collect();
         let ends = BROKERS.map(|broker| {
