@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 
 use tanist::adapters::clock;
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::Rack;
 use tanist_model::operator::notification::Notification;
 
@@ -129,8 +131,8 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &AutoTestbed) {
         "two dead brokers in one rack are within the blast radius: {took:?}"
     );
 
-    let plans = intents(&testbed.records(1, &loaded).await);
-    let replaced: Vec<Vec<BrokerId>> = plans
+    let records = testbed.records(1, &loaded).await;
+    let mut replaced: Vec<Vec<BrokerId>> = intents(&records)
         .iter()
         .map(|intent| {
             intent
@@ -140,16 +142,36 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &AutoTestbed) {
                 .collect()
         })
         .collect();
+    replaced.sort();
 
-    assert_eq!(
-        replaced,
-        [[VICTIM, BrokerId(4)]],
-        "one plan must replace both"
-    );
+    // A killed process closes its connections only after it has freed its memory, so two brokers
+    // can seem to die some tenths of a second apart.
+    if replaced == [[VICTIM], [BrokerId(4)]] {
+        assert!(
+            failure_showed_after_first_plan(&records),
+            "one plan must replace all brokers whose failure has shown: {records:#?}"
+        );
+    } else {
+        assert_eq!(replaced, [[VICTIM, BrokerId(4)]]);
+    }
+
     heal(testbed, &fault, [VICTIM, BrokerId(4)]).await;
     testbed.failed_back(&loaded).await;
     println!("rack: finished after {:?}", began.elapsed());
     testbed.end(loaded).await;
+}
+
+/// Compares times and not positions: all records of one decision round have the same time, but a
+/// plan can precede the incident of its second broker.
+fn failure_showed_after_first_plan(records: &[AuditEntry]) -> bool {
+    let records = || records.iter().map(|entry| &entry.record);
+    let first_plan = records()
+        .find(|record| matches!(&record.body, Body::Decided(decision) if decision.plan.is_some()))
+        .expect("a plan");
+
+    records().any(|record| {
+        matches!(record.body, Body::IncidentOpened(_)) && record.wall_ms > first_plan.wall_ms
+    })
 }
 
 /// Kafka would elect the next replica in the list, which is in the failed broker's rack. Tanist does
