@@ -178,17 +178,20 @@ async fn ask_while_followers_are_cut_off(
         "b1 must accept records"
     );
 
-    // The first reading can come before these records. It then shows only one of the followers.
+    // Each node reads the log ends at its own time. The impact in `status` comes from the leader's
+    // readings, and `whatif` uses those of the node that is asked. The first reading can also come
+    // before these records, and then shows only one of the followers.
     until(
-        "the impact and its cause in the status",
+        "the impact and its cause on both nodes",
         PATIENCE,
         async || {
-            nodes
-                .run_command(follower, &["status"])
-                .await
-                .stdout
-                .contains("other brokers do not")
-                .then_some(())
+            let status = nodes.run_command(follower, &["status"]).await.stdout;
+            let status = Vec::from_iter(status.split_whitespace()).join(" ");
+            let forecast = nodes.run_command(follower, &["whatif", "b1"]).await.stdout;
+
+            (status.contains("because other brokers do not copy")
+                && forecast.contains("no writes already"))
+            .then_some(())
         },
     )
     .await;
