@@ -234,11 +234,12 @@ impl DemoPage {
                 ol.rules { @for rule in EXAMPLE_RULES { li { (rule) } } }
                 p.soft {
                     "To see its review, set " code { "OPENAI_API_KEY" } " and add "
-                    code { "--llm-model NAME" } ". Or use your own server, such as Ollama:" }
+                    code { "--llm-model NAME" } ". Choose a large model, because small ones \
+                    approve bad plans. For your own server, such as Ollama:" }
                 p {
                     code {
                         "tanist demo --browser --llm-url http://localhost:11434/v1 \
-                         --llm-model qwen3:8b"
+                         --llm-model NAME"
                     }
                 }
             }
