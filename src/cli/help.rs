@@ -123,7 +123,59 @@ fn group_text(program: &Command, heading: &str, names: &[&'static str]) -> Strin
 
 #[cfg(test)]
 mod tests {
+    use expect_test::expect_file;
+
     use super::*;
+
+    const REFERENCE_HEAD: &str = "\
+# Commands
+
+This page has the help of each command, as `tanist COMMAND --help` prints it. `make bless` writes it.
+The options at the end of the overview work with all commands.
+";
+
+    /// Returns the long help as a block of Markdown. Its width does not depend on the terminal.
+    fn help_block(command: Command) -> String {
+        let help = command.term_width(WIDTH_MAX).render_long_help().to_string();
+        let mut lines: Vec<&str> = help.lines().map(str::trim_end).collect();
+        // An argument without a description leaves two blank lines.
+        lines.dedup();
+        format!("\n```text\n{}\n```\n", lines.join("\n").trim_end())
+    }
+
+    /// Adds a section for the command, and one for each command below it.
+    fn add_sections(page: &mut String, parent: &str, command: &Command) {
+        let name = format!("{parent} {}", command.get_name());
+        let alone = command.clone().bin_name(&name).disable_help_flag(true);
+        page.push_str(&format!("\n### {name}\n"));
+        page.push_str(&help_block(alone.disable_help_subcommand(true)));
+
+        for child in command.get_subcommands() {
+            if !child.is_hide_set() {
+                add_sections(page, &name, child);
+            }
+        }
+    }
+
+    #[test]
+    fn reference_has_the_help_of_each_command() {
+        let program = program();
+        let mut page = format!("{REFERENCE_HEAD}\n## Overview\n");
+        page.push_str(&help_block(program.clone()));
+
+        for (heading, names) in GROUPS {
+            page.push_str(&format!("\n## {heading}\n"));
+            // clap adds the command `help` only when it builds the program.
+            for command in names
+                .iter()
+                .filter_map(|name| program.find_subcommand(name))
+            {
+                add_sections(&mut page, "tanist", command);
+            }
+        }
+
+        expect_file!["../../docs/reference/commands.md"].assert_eq(&page);
+    }
 
     #[test]
     fn short_help_fits_one_screen_and_names_real_commands() {

@@ -62,7 +62,7 @@ const REPORTED_INCIDENTS_MAX: u32 = 200;
 
 /// Move Kafka leadership away from failed brokers, and explain every decision
 #[derive(Debug, Parser)]
-#[command(name = "tanist", version = env!("TANIST_VERSION"), after_help = EXIT_HELP)]
+#[command(name = "tanist", version = env!("TANIST_VERSION"), after_help = CLOSING_HELP)]
 pub struct Arguments {
     #[command(flatten)]
     common: CommonArguments,
@@ -70,7 +70,15 @@ pub struct Arguments {
     command: CommandArguments,
 }
 
-const EXIT_HELP: &str = "\
+const CLOSING_HELP: &str = "\
+Modes:
+  act.mode=observe  Record what Tanist would do, and change nothing in Kafka (default)
+  act.mode=approve  Wait until a person approves each plan
+  act.mode=auto     Fail over by itself, and ask a person only about risky plans
+
+An optional language model (LLM) reviews plans, and checks them against your house rules.
+To see a review, set OPENAI_API_KEY and run `tanist demo --llm-model NAME`.
+
 New to Tanist? Begin with `tanist demo`.
 Is something wrong? `tanist status` says what it is, and which command to run.
 

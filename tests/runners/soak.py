@@ -47,7 +47,7 @@ PARTS = {
     "bugs": Part("test/logic/injected_bugs::", reads="docs/internals/injected-bugs.md"),
     "documents": Part(
         "test/logic/documents::|test/adapters/first_hour::|test/demo/first_command_|lib/tanist/server::metrics::"
-        "|lib/tanist_lab/(bench|demo)::|test/lab/differential::fitted::",
+        "|lib/tanist/cli::help::|lib/tanist_lab/(bench|demo)::|test/lab/differential::fitted::",
         reads=DOCUMENTS,
     ),
     "logic": Part("test/logic/"),
