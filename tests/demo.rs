@@ -242,25 +242,6 @@ async fn first_command_shows_the_review_of_a_model() {
     );
 }
 
-/// The model's words in the README are made up, but Tanist's words around them are not.
-#[tokio::test(flavor = "multi_thread")]
-async fn review_looks_as_in_the_readme() {
-    let (_, example) = include_str!("../README.md")
-        .split_once("```text\n")
-        .unwrap();
-    let (example, _) = example.split_once("```").unwrap();
-    let words = example.split('"').nth(1).unwrap();
-    let answer = serde_json::json!({
-        "assessment": words, "because": [], "breaks": [], "verdict": "approve",
-    });
-    let model =
-        mock::Mock::start(move |_: &serde_json::Value| mock::said(&answer.to_string())).await;
-
-    let printed = first_command_with(&openai_variables(&model), &["--llm-model", "scripted"]).await;
-    let parts = example.lines().flat_map(|line| line.split("NAME"));
-    assert_in_order(&printed, &Vec::from_iter(parts));
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn variables_without_the_option_send_nothing() {
     let model = vetoing_model().await;

@@ -100,6 +100,10 @@ fn follow(document: &str) {
         .split("```")
         .filter_map(|part| part.strip_prefix("console\n"));
     for line in blocks.flat_map(str::lines) {
+        // `make test` would start this test again. Another test checks that the targets exist.
+        if line.starts_with("$ make ") {
+            continue;
+        }
         if let Some(command) = line.strip_prefix("$ ") {
             unread = shell.run(&with_waits_for_conditions(command));
             commands += 1;

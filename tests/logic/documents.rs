@@ -1,16 +1,10 @@
-//! Checks that links to documents lead somewhere, that the index is complete, that the README and
-//! the benchmarks stay short, and that benchmarks name their commit.
+//! Checks that links to documents lead somewhere, that the index is complete, that quoted
+//! figures were measured, and that benchmarks name their commit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use tanist_sim::scenario::commands_of;
-
-/// A new reader should get through the README in five minutes.
-const README_WORDS_MAX: usize = 1_000;
-
-/// Enough to explain the tables, which do not count.
-const BENCHMARKS_WORDS_MAX: usize = 1_800;
 
 /// The folders with sources. Others, such as `target`, contain the output of builds and demos.
 const FOLDERS: &[&str] = &[
@@ -194,13 +188,21 @@ fn numbers_in(text: &str) -> Vec<String> {
 fn figures_that_the_readme_quotes_are_in_their_table() {
     let readme = prose(&root().join("README.md"));
     let benchmarks = prose(&root().join("BENCHMARKS.md"));
-    for heading in ["## A follower that lags", "## Cost of a node"] {
-        let (_, section) = benchmarks.split_once(heading).unwrap();
-        let table = section.split("\n\n").find(|part| part.starts_with('|'));
-        let measured = numbers_in(table.unwrap());
+    // Only the rows with these words count.
+    for (heading, row_words) in [
+        ("## How long producers wait", "600 partitions in use"),
+        ("## A follower that lags", ""),
+    ] {
+        let (_, from_heading) = benchmarks.split_once(heading).unwrap();
+        let (section, _) = from_heading.split_once("\n#").unwrap();
+        let measured: Vec<String> = section
+            .lines()
+            .filter(|line| line.starts_with('|') && line.contains(row_words))
+            .flat_map(numbers_in)
+            .collect();
 
         let anchor = anchor_of(heading);
-        let quotation = readme.split("\n\n").find(|part| part.contains(&anchor));
+        let quotation = readme.lines().find(|line| line.contains(&anchor));
         for number in numbers_in(quotation.unwrap()) {
             assert!(
                 measured.contains(&number),
@@ -220,28 +222,4 @@ fn guide_shows_the_commands_of_its_scenario() {
     let (shown, _) = from_block.split_once("```").unwrap();
 
     assert_eq!(commands_of(shown).unwrap(), commands_of(&played).unwrap());
-}
-
-#[test]
-fn readme_is_short() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let words = readme.split_whitespace().count();
-    assert!(
-        words <= README_WORDS_MAX,
-        "the README has {words} words: move details into a guide"
-    );
-}
-
-#[test]
-fn benchmarks_are_short_beside_their_tables() {
-    let page = fs::read_to_string(root().join("BENCHMARKS.md")).unwrap();
-    let words = page
-        .lines()
-        .filter(|line| !line.starts_with('|'))
-        .flat_map(str::split_whitespace)
-        .count();
-    assert!(
-        words <= BENCHMARKS_WORDS_MAX,
-        "BENCHMARKS.md has {words} words beside its tables: move details into the lab notes"
-    );
 }

@@ -50,8 +50,10 @@ impl Overview {
             (min, max) if min == max => format!("Medians of {max} runs"),
             (min, max) => format!("Medians of {min} to {max} runs"),
         };
-        let mut readme_caption =
-            format!("{figures} on three brokers, {origin}. Each producer uses six partitions.");
+        let mut readme_caption = format!(
+            "{figures} on three brokers, {origin}. Producers write to six partitions with \
+             `acks=all`, and the slower of Java and librdkafka counts."
+        );
 
         let has_single_runs = counts.remove(&1);
         let mut caption = match counts.first().zip(counts.last()) {
