@@ -29,10 +29,12 @@ setup: ## installs what all tests need
 	@tests/setup/setup.sh all
 
 # Clippy shares the results of build scripts with the tests, so librdkafka is built only once.
-lint: ## checks the format, and runs Clippy on all targets
+lint: ## checks the format, runs Clippy on all targets, and builds the documentation of the code
 	@tests/setup/setup.sh lint
 	cargo fmt --all --check
 	MAKEFILES="$(CURDIR)/tests/setup/unoptimised.mk" cargo clippy --locked $(WORKSPACE) --all-targets -- --deny warnings
+	MAKEFILES="$(CURDIR)/tests/setup/unoptimised.mk" RUSTDOCFLAGS="--deny warnings" \
+		cargo doc --locked $(WORKSPACE) --no-deps --document-private-items
 
 test: ## runs `cargo test`, a failover and a change on real Kafka, and one page in a browser
 	@tests/setup/setup.sh test

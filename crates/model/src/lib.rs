@@ -11,7 +11,7 @@
 //! | [`operator`] | requests of people, and alerts for them |
 //! | [`failover`] | observations, findings, plans, rulings and reviews |
 //! | [`change`] | requested changes and their plans |
-//! | [`settings`] | settings of Tanist, topics and brokers |
+//! | [`mod@settings`] | settings of Tanist, topics and brokers |
 //! | [`kafka`] | the cluster |
 //! | [`basics`] | IDs, times and checked input |
 //!
@@ -19,7 +19,7 @@
 //!
 //! - **finding**: a failure kind, with its evidence and each node's vote.
 //! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
-//!   It is a story for people. Decisions read the [record of the broker](broker_record).
+//!   It is a story for people. Decisions read the [record of the broker](failover::broker_record).
 //! - **suspicion**: a failure of a broker that may last although nothing shows it.
 //! - **trial**: a recovered broker leads one partition, before it gets the others back.
 //! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.

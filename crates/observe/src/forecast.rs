@@ -137,7 +137,7 @@ impl FreshFailures {
     }
 }
 
-/// Returns each broker as a group of its own, for [`forecast_each`].
+/// Returns each broker as a group of its own, for [`FreshFailures::forecast_each`].
 pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
     topology
         .brokers
@@ -146,7 +146,7 @@ pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
         .collect()
 }
 
-/// Returns the rack of each broker that has one, for [`forecast_each`].
+/// Returns the rack of each broker that has one, for [`FreshFailures::forecast_each`].
 pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
     topology
         .brokers

@@ -11,7 +11,7 @@ use std::ops::{Add, AddAssign};
 use tanist_model::operator::action::{Action, PlacedAction};
 
 /// Words and actions. It has no `Display`, because `format!` would drop the actions: use
-/// [`text!`](crate::text).
+/// [`text!`](crate::text!).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Text {
     /// No part is empty, and words never follow words.
@@ -271,7 +271,7 @@ impl<T: ToText> FromIterator<T> for Text {
     }
 }
 
-/// Collects what [`text!`](crate::text) writes. Rust's formatting goes through a template from left
+/// Collects what [`text!`](crate::text!) writes. Rust's formatting goes through a template from left
 /// to right. It writes the words here, and each argument adds itself when it is its turn.
 #[doc(hidden)]
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Real Kafka clusters and real faults for tests, the demo and benchmarks. Not part of the released
 //! program.
 //!
-//! A [`Cluster`](cluster::Cluster) runs Kafka processes on this machine. Most of their connections
+//! A [`Cluster`] runs Kafka processes on this machine. Most of their connections
 //! go through proxies that can cut, freeze, delay or limit them. A [`Fault`] describes what to
 //! break, and [`client`] measures what clients notice. A cluster can also run on [`hosts`].
 //! A [`Testbed`] has the steps that most tests on a cluster need.

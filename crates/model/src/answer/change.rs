@@ -43,7 +43,7 @@ pub struct ChangeSummary {
     /// The limit for copies, if Tanist has lowered it because other replicas had fallen behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
-    /// See [`Change::by_assistant`].
+    /// Whether an AI assistant has suggested it in the name of this person.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_assistant: bool,
     /// The newer change for the same request, if the plan of this one was out of date.
@@ -76,7 +76,7 @@ pub enum ChangeWait {
 }
 
 impl ChangeSummary {
-    /// See [`Change::blocking_followers`].
+    /// The brokers because of which the running change may move no leader.
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         match &self.waits {
             Some(ChangeWait::Held(why)) => why.blocking_followers(),

@@ -130,7 +130,8 @@ pub enum PartitionProblem {
     AtMinIsr,
     /// A replica is not in sync. Partitions that are being reassigned do not count.
     UnderReplicated,
-    /// A replica is behind its leader by at least [`LAGGING_AFTER`].
+    /// A replica is behind its leader by at least
+    /// [`LAGGING_AFTER`](crate::answer::replication::LAGGING_AFTER).
     Lagging,
 }
 

@@ -72,7 +72,7 @@ pub(super) struct BenchArgs {
     /// Commit to store with the results [default: from `tanist --version`, or from git without Tanist]
     #[arg(long)]
     pub(super) commit: Option<String>,
-    /// File for the results [default: benches/results/<BENCHMARK>.ndjson]
+    /// File for the results [default: benches/results/BENCHMARK.ndjson]
     #[arg(long)]
     results: Option<PathBuf>,
     /// Path of BENCHMARKS.md; the README and the lab notes are found from there
