@@ -26,3 +26,15 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: make checked
       - run: tests/measurements/${{ matrix.script }} target/checked/release/tanist
+
+  # A new advisory can appear on any day, so it should not fail somebody's pull request.
+  dependencies:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - run: make deny
+      - run: cargo deny --locked check advisories
+        if: ${{ !cancelled() }}
