@@ -11,7 +11,7 @@
 //! | [`operator`] | requests of people, and alerts for them |
 //! | [`failover`] | observations, findings, plans, rulings and reviews |
 //! | [`change`] | requested changes and their plans |
-//! | [`mod@settings`] | settings of Tanist, topics and brokers |
+//! | [`settings`](mod@settings) | settings of Tanist, topics and brokers |
 //! | [`kafka`] | the cluster |
 //! | [`basics`] | IDs, times and checked input |
 //!
