@@ -8,7 +8,6 @@ use super::measurement::{Pause, Pauses};
 use super::plan::{BrokerFault, PlannedRun};
 use crate::bench::environment::{WARM_UP_TIMEOUT, millis};
 use crate::client::JavaProducer;
-use crate::trio::Trio;
 use crate::wait::Wait;
 use crate::{Cluster, LabError, Listener};
 use tanist::adapters::clock;
@@ -84,11 +83,7 @@ impl Applications {
     }
 
     /// Waits until the clients work again after a fault, or until the time is over.
-    pub(super) async fn watch(
-        &self,
-        trio: Option<&Trio>,
-        mut limit: Duration,
-    ) -> Result<Pauses, LabError> {
+    pub(super) async fn watch(&self, mut limit: Duration) -> Result<Pauses, LabError> {
         let PlannedRun { row, fault, round } = self.run;
 
         // Groups with default settings take so long that only the first round waits for them.
@@ -101,9 +96,6 @@ impl Applications {
         let mut waited_at = began;
         loop {
             time::sleep(POLL_INTERVAL).await;
-            if let (BrokerFault::ClientFreeze, Some(trio)) = (fault, trio) {
-                trio.approve_pending().await?;
-            }
 
             let pauses = self.pauses()?;
             if !pauses.writes().has_ended || (awaits_groups && self.librdkafka_waits()) {

@@ -242,7 +242,7 @@ impl PlannedRun {
             | BrokerFault::HangProbedMany
             | BrokerFault::HostLost
             | BrokerFault::ControllerHostLost => 1,
-            BrokerFault::ClientFreeze | BrokerFault::KillLarge => 6,
+            BrokerFault::KillLarge => 6,
             // Each partition must have got a record.
             BrokerFault::KillInUse => 9,
             _ => 3,

@@ -252,7 +252,7 @@ impl BenchTestbed {
 
         let (new_connections, pauses) = tokio::join!(
             self.probe(clock::now(), environment.watch_time),
-            applications.watch(trio.as_ref(), environment.watch_time)
+            applications.watch(environment.watch_time)
         );
         let pauses = pauses?;
         let other_work_percent = CpuTicks::read()?.other_work_percent_since(ticks);
@@ -330,7 +330,6 @@ impl BenchTestbed {
         };
 
         let text = match run.fault {
-            BrokerFault::ClientFreeze => format!("{kind} {victim} from clients"),
             BrokerFault::ClientDelay => format!("{kind} {victim} 300ms"),
             _ => format!("{kind} {victim}"),
         };
