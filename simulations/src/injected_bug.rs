@@ -141,8 +141,6 @@ pub enum InjectedBug {
     MissesCutOffFollowers,
     /// The other nodes' votes for a slow follower are lost.
     MissesSlowFollowers,
-    /// The other nodes' votes for a broker without client writes are lost.
-    MissesStoppedWrites,
     /// The other nodes' votes for any gray failure count as votes for a stalled disk.
     ConfusesGrayFailures,
     /// A hung broker is isolated without waiting for `isolate.after`.

@@ -626,7 +626,7 @@ impl Leader {
         }
 
         let health = &ClusterHealth::judge(snapshot, &context.options.policy);
-        self.outages.look(context, health, snapshot);
+        self.outages.look(context, snapshot);
         self.write_trio_facts(context, snapshot);
         self.probe_requests.send(context, health, snapshot);
         if switch_off_fast_failover(context, &mut self.records) {

@@ -26,7 +26,7 @@ use tanist_model::basics::canonical_json::{
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::demotion::{Demotions, ReplicaOrders};
-use tanist_model::failover::broker_record::{BrokerRecord, Proof, Transition};
+use tanist_model::failover::broker_record::BrokerRecord;
 use tanist_model::settings::node::NodeSettings;
 use tanist_observe::partition_health::lost_replicas_by_broker;
 
@@ -43,7 +43,6 @@ use tanist_model::basics::time::LogTime;
 use tanist_model::change::restart::Restart;
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::failover::finding::Finding;
-use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::maintenance::{Maintenance, Maintenances};
 use tanist_model::failover::outcome::{NotSentReason, Outcome, StepStatus};
 use tanist_model::failover::plan::{Origin, PlanDigest};
@@ -414,7 +413,7 @@ impl State {
                     pending.approvals.insert(by.clone());
                 }
             }
-            Body::Rejected { plan, by, .. } => self.reject_plan(record, *plan, by),
+            Body::Rejected { plan, .. } => self.reject_plan(record, *plan),
             Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
             Body::Paused { by, reason, .. } => {
                 self.operator_pause = Some(OperatorPause {
@@ -729,21 +728,10 @@ impl State {
         })
     }
 
-    fn reject_plan(&mut self, record: &Record, digest: PlanDigest, by: &Person) {
+    fn reject_plan(&mut self, record: &Record, digest: PlanDigest) {
         let Some(PendingApproval { plan, .. }) = self.pending_approvals.remove(&digest) else {
             return;
         };
-
-        for (broker, kind) in plan.failed_brokers() {
-            // The person was asked whether the producers have just stopped.
-            if kind == FindingKind::ClientWritesStopped {
-                self.apply_transition(
-                    broker,
-                    &Transition::Cleared(Proof::PersonAgrees(by.clone())),
-                    record.at,
-                );
-            }
-        }
 
         self.note_rejection(&plan, record.at);
     }

@@ -13,7 +13,6 @@ use self::sighting::{Blocked, Sighting};
 use super::context::StepContext;
 use super::records::{IncidentRef, RecordWriter};
 use super::state::State;
-use tanist_failover::detect::ClusterHealth;
 use tanist_failover::timing::{PERSISTENT_AFTER, SETTLES_WITHIN};
 use tanist_model::audit::cost::DEFINITE_PARTITIONS_MAX;
 use tanist_model::audit::record::Body;
@@ -84,18 +83,13 @@ impl OutageAccounts {
     }
 
     /// Notes what the cluster looks like now. Must be called in each decision round.
-    pub(super) fn look(
-        &mut self,
-        context: &StepContext<'_>,
-        health: &ClusterHealth,
-        snapshot: &Snapshot,
-    ) {
+    pub(super) fn look(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
         // A new leader can have metadata from before a failover that has long ended the outage.
         if self.newest.is_none() && snapshot.missing.contains(&MissingData::Topology) {
             return;
         }
 
-        let sighting = Sighting::new(context, health, snapshot, self.newest.as_ref());
+        let sighting = Sighting::new(context, snapshot, self.newest.as_ref());
         if self
             .newest
             .as_ref()

@@ -113,10 +113,6 @@ const FINDING_RULES: &[FindingRule] = &[
         matches: |evidence| evidence.shows(FindingKind::SlowFollower),
     },
     FindingRule {
-        kind: FindingKind::ClientWritesStopped,
-        matches: |evidence| evidence.shows(FindingKind::ClientWritesStopped),
-    },
-    FindingRule {
         kind: FindingKind::MetadataLagging,
         matches: is_metadata_lagging,
     },
@@ -392,17 +388,12 @@ pub fn current_kind(
     snapshot: &Snapshot,
 ) -> FindingKind {
     let Some(finding) = &health.finding else {
-        // Its suspicion would name a cause that Tanist has never found.
-        if recorded == FindingKind::WritesStuck {
-            return recorded;
+        // After stuck writes, the suspicion would name a cause that Tanist has never found.
+        if snapshot.may_lead(broker).is_suspected() && recorded != FindingKind::WritesStuck {
+            return FindingKind::FollowersCutOff;
         }
 
-        let suspicion = snapshot
-            .constraints
-            .brokers
-            .get(&broker)
-            .and_then(|record| record.suspicions.keys().next_back());
-        return suspicion.map_or(recorded, |suspicion| suspicion.kind());
+        return recorded;
     };
 
     match finding.kind {

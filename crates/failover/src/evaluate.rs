@@ -223,8 +223,7 @@ fn remedy_for(
         | FindingKind::DiskStalled
         | FindingKind::FollowersCutOff
         | FindingKind::SlowFollower
-        | FindingKind::WritesStuck
-        | FindingKind::ClientWritesStopped => {}
+        | FindingKind::WritesStuck => {}
     }
 
     // An outage keeps its finding until the broker is healthy, so the finding may describe a

@@ -314,8 +314,7 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
                 // Kafka would leave this leader alone. If the suspected one still fails, the ISR
                 // shrinks to it, and the old leader cannot take over again.
                 !context.is_lagging(broker)
-                    && moves::elected_suspects(plan, context)
-                        .any(|elected| context.snapshot.has_known_fault(elected))
+                    && moves::elected_suspects(plan, context).next().is_some()
             }
         }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
@@ -382,7 +381,7 @@ fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext
         if context.gray_votes(*other, |seen| seen.kind == kind) >= context.votes_needed() {
             same_failure.insert(*other);
         } else if unreachable.contains(other)
-            || context.gray_votes(*other, |seen| !seen.kind.is_guess()) >= context.votes_needed()
+            || context.gray_votes(*other, |_| true) >= context.votes_needed()
         {
             return true;
         }

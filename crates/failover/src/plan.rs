@@ -113,7 +113,6 @@ pub fn failover_kind(kind: FindingKind) -> Option<FailoverKind> {
         // after that can cost a replica (decision 4). If an election comes too late, Kafka only
         // refuses it.
         FindingKind::ClientListenerUnreachable
-        | FindingKind::ClientWritesStopped
         | FindingKind::WritesStuck
         | FindingKind::FollowersCutOff => Some(FailoverKind::Elect),
         FindingKind::BrokerRecovering

@@ -570,9 +570,7 @@ fn broker_candidate(
         .unwrap_or(PromotionRule::Neutral);
 
     // A suspected broker may be the only one left.
-    let gray_failure = votes::gray_failure(broker, snapshot, policy).map(|(kind, _)| kind);
-    let is_suspected =
-        snapshot.may_lead(broker).is_suspected() || gray_failure.is_some_and(FindingKind::is_guess);
+    let is_suspected = snapshot.may_lead(broker).is_suspected();
     let promotion = match configured {
         _ if is_suspected => Promotion::LastResort,
         _ if snapshot.constraints.demoted.contains(&broker) => Promotion::PreferNot,
@@ -591,8 +589,9 @@ fn broker_candidate(
     // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
     // But one that leads and is still suspected probably still fails: no follower has copied. So
     // does a suspected one that cannot fetch either, because it is cut off in both directions.
-    let only_fails_to_fetch =
-        !snapshot.has_known_fault(broker) && gray_failure == Some(FindingKind::SlowFollower);
+    let only_fails_to_fetch = !is_suspected
+        && votes::gray_failure(broker, snapshot, policy)
+            .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
     let ineligible_as_remedy = match ineligible {
         Some(Ineligible::Suspected)
             if load.partitions_led == 0 && !fails_to_fetch(broker, failed, snapshot) =>
@@ -690,12 +689,10 @@ fn ineligible_if_reachable(
         Some(Ineligible::Maintenance)
     } else if snapshot.cordoned.contains(&broker) {
         Some(Ineligible::Cordoned)
-    } else if votes::gray_failure(broker, snapshot, policy)
-        .is_some_and(|(kind, _)| !kind.is_guess())
-    {
+    } else if votes::gray_failure(broker, snapshot, policy).is_some() {
         // A stuck partition can waive this rule and the next, so they must not hide another one.
         Some(Ineligible::GrayFailure)
-    } else if snapshot.has_known_fault(broker)
+    } else if snapshot.may_lead(broker).is_suspected()
         && !failed
             .iter()
             .all(|failed| is_not_worth_waiting_for(*failed, snapshot, policy))

@@ -112,7 +112,6 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     snapshot.unknown_gaps = unknown_gaps(&snapshot, inputs, policy);
     let without_logs = gaps_without_logs(&snapshot, inputs, policy);
     snapshot.gaps.extend(without_logs);
-    drop_accepted_stops(&mut snapshot);
     snapshot.not_copying = not_copying(&snapshot, policy);
     snapshot
 }
@@ -168,28 +167,6 @@ fn gaps_without_logs(
         }
     }
     gaps
-}
-
-/// Removes the votes about writes that have stopped on purpose, according to a person.
-fn drop_accepted_stops(snapshot: &mut Snapshot) {
-    for (broker, record) in &snapshot.constraints.brokers {
-        let Some(accepted_at) = record.stopped_writes_accepted_at else {
-            continue;
-        };
-
-        let accepted_for = snapshot.taken_at.since(accepted_at);
-        for received in snapshot.reports.values_mut() {
-            let Some(seen) = received.report.brokers.get_mut(broker) else {
-                continue;
-            };
-            let accepted = seen.gray_failure.take_if(|gray| {
-                gray.kind == FindingKind::ClientWritesStopped && gray.lasts >= accepted_for
-            });
-            if accepted.is_some() {
-                seen.healthy_for = Some(accepted_for);
-            }
-        }
-    }
 }
 
 fn received_report(node: NodeId, age: Duration, report: &Report) -> ReceivedReport {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::PartitionId;
 use tanist_model::basics::time::Timestamp;
 
 use super::{Checks, Scene, Violation};
@@ -38,8 +38,6 @@ pub(super) struct AlertChecks {
     offline_since: BTreeMap<PartitionId, Timestamp>,
     under_min_isr_since: BTreeMap<PartitionId, Timestamp>,
     healthy_since: Option<Timestamp>,
-    /// When Tanist last made a new guess about each broker.
-    pub(super) guessed_at: BTreeMap<BrokerId, Timestamp>,
     /// The last repeated alert while several nodes could send.
     excused_repetition: Option<(String, Duration)>,
 }
@@ -71,8 +69,7 @@ impl Checks {
     }
 
     /// Returns whether the repeated alert is a page about a broker that has just failed anew, which
-    /// can need an approval at once. So does a new guess, for which a change of the traffic is
-    /// enough. A wrong guess counts as a false alarm.
+    /// can need an approval at once.
     fn repeats_for_new_fault(&self, scene: Scene<'_>) -> bool {
         let Some((key, _)) = &scene.inbox.repeated else {
             return false;
@@ -87,12 +84,9 @@ impl Checks {
             return false;
         };
 
-        let faults = scene.fault_history.of_brokers.iter();
-        faults
-            .filter(|fault| fault.broker == *broker)
-            .map(|fault| fault.began_at)
-            .chain(self.alerts.guessed_at.get(broker).copied())
-            .any(|at| scene.now.since(at) < REPEATED_WITHIN)
+        scene.fault_history.of_brokers.iter().any(|fault| {
+            fault.broker == *broker && scene.now.since(fault.began_at) < REPEATED_WITHIN
+        })
     }
 
     /// Checks that somebody is paged while partitions do not work.

@@ -156,13 +156,7 @@ impl Checks {
             // The leader of a stuck partition can be healthy, but the outage must be real.
             let ends_stuck_writes = is_remedy_for_stuck_writes(kind, broker, &decision.snapshot)
                 && moves_only_blocked_partitions(scene, plan);
-            // Tanist only asks about a guess. If a person confirms a wrong one, the election counts
-            // as needless, but Tanist has not taken a healthy broker for a failed one.
-            let is_confirmed_guess = kind.is_guess()
-                && decision
-                    .plan_digest
-                    .is_some_and(|digest| self.approvals.contains_key(&digest));
-            if !ends_stuck_writes && !is_confirmed_guess {
+            if !ends_stuck_writes {
                 self.check_broker_had_fault(scene, record, broker)?;
             }
             self.check_majority(

@@ -3,7 +3,8 @@
 //! because an overloaded node is slow.
 //!
 //! Some faults have no entry. A broker that refuses logins, throttles clients or limits connections
-//! is healthy, and gray failures show only in the clients' traffic.
+//! is healthy, and gray failures show only in the clients' traffic. Tanist misses a broker that it
+//! reaches while clients do not.
 
 use std::time::Duration;
 
@@ -216,9 +217,6 @@ const DISK_STALLED_LATE: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 11_0
 const FOLLOWERS_CUT_OFF: &[FindingDeadline] = &[by_event(&[K::FollowersCutOff], 10_000)];
 const SLOW_FOLLOWER: &[FindingDeadline] = &[by_event(&[K::SlowFollower], 10_000)];
 
-/// Three regular readings, plus 2 s of allowance.
-const WRITES_STOPPED: &[FindingDeadline] = &[by_event(&[K::ClientWritesStopped], 17_000)];
-
 /// Returns the findings that must follow a fault if clients write steadily to all partitions.
 pub(crate) fn gray_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
     match kind {
@@ -226,8 +224,6 @@ pub(crate) fn gray_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         FaultKind::DiskStall => DISK_STALLED_LATE,
         FaultKind::ReplicationFreeze(_) => FOLLOWERS_CUT_OFF,
         FaultKind::FetchFreeze => SLOW_FOLLOWER,
-        FaultKind::ClientCut(AffectedListeners::Only(Listener::Clients))
-        | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Clients), _) => WRITES_STOPPED,
         _ => finding_deadlines(kind),
     }
 }

@@ -146,10 +146,6 @@ impl Checks {
             );
         }
 
-        if finding.kind.is_guess() {
-            self.alerts.guessed_at.insert(finding.broker, scene.now);
-        }
-
         self.detection
             .on_finding(finding.broker, finding.kind, scene.now);
         if is_false_alarm(scene, finding) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{AFTEREFFECTS_MAX, Checks, FaultHistory, Scene, Violation, gray_deadlines};
-use crate::kafka::fault::FaultKind;
+use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
@@ -227,8 +227,8 @@ fn cannot_lead(scene: Scene<'_>, broker: BrokerId) -> bool {
         })
 }
 
-/// Returns whether only clients cannot reach the leader of a partition, and Tanist has not found
-/// that out. It can only if the traffic shows it, and L2 demands the finding then.
+/// Returns whether only clients cannot reach the leader of a partition. Tanist misses that
+/// (`docs/limits.md`).
 fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
     let Some(leader) = scene.kafka.truth().leader(id) else {
         return false;
@@ -237,7 +237,11 @@ fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
         .fault_history
         .recent(leader, scene.now, Duration::ZERO);
     faults.any(|fault| {
-        is_named(fault.kind, FindingKind::ClientWritesStopped) && fault.reported_at.is_none()
+        matches!(
+            fault.kind,
+            FaultKind::ClientCut(AffectedListeners::Only(Listener::Clients))
+                | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Clients), _)
+        )
     })
 }
 

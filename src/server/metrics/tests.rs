@@ -332,7 +332,6 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_findings{kind="FollowersCutOff"} 0
         tanist_findings{kind="SlowFollower"} 0
         tanist_findings{kind="WritesStuck"} 0
-        tanist_findings{kind="ClientWritesStopped"} 0
         tanist_findings{kind="MetadataLagging"} 0
         tanist_findings{kind="UnregisteredButRunning"} 0
         tanist_findings{kind="ConflictingViews"} 0

@@ -242,19 +242,6 @@ pub(crate) async fn without_other_traffic_a_person_decides(testbed: &AutoTestbed
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn leader_without_clients_needs_a_person(testbed: &AutoTestbed) {
-    let loaded = spread_load(testbed, "no-clients").await;
-    tokio::time::sleep(SEEN_AS_STEADY).await;
-    let (fault, at) = inject(testbed, "client-freeze b1 from clients");
-    approve(testbed).await;
-    is_handled(testbed, &loaded, at).await;
-    has_found(testbed, &loaded, &[FindingKind::ClientWritesStopped]).await;
-    testbed.cluster.heal(&fault).unwrap();
-    // Tanist cannot see when clients reach the broker again, so the failback needs a person too.
-    approve(testbed).await;
-    end(testbed, loaded).await;
-}
-
 pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "slow").await;
     let (fault, _) = inject(testbed, "client-delay b1 300ms");

@@ -67,7 +67,6 @@ const THREE_BROKERS: Group = Group {
     trio: |_| mode_auto(),
     cases: &[
         case!(gray::follower_that_does_not_copy_leaves_the_isrs),
-        case!(gray::leader_without_clients_needs_a_person),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(gray::failed_trial_ends_early_and_reports_its_loss),
         case!(faults::killed_leader_is_replaced_until_it_returns),

@@ -686,10 +686,6 @@ fn holds_back_plan(why: &Inaction) -> bool {
 /// Returns whether a broker leads partitions although its clients may be cut off. No reading shows
 /// that they refuse writes.
 fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
-    let record = snapshot.constraints.brokers.get(&broker);
-    let is_suspected =
-        record.is_some_and(|record| record.suspicions.contains_key(&Suspicion::ClientsCutOff));
-
     // Nodes that have never reached the broker cannot judge it, but clients meet the same error.
     let closed_early = snapshot
         .reports
@@ -698,7 +694,7 @@ fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
         .filter(|seen| seen.reachability == Reachability::Unknown(ProbeError::ClosedEarly))
         .count();
 
-    (is_suspected || closed_early > snapshot.voters.len() / 2)
+    closed_early > snapshot.voters.len() / 2
         && snapshot
             .loads
             .get(&broker)

@@ -35,7 +35,6 @@ use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::decision::{Inaction, NoPlan};
-use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
@@ -441,15 +440,12 @@ fn lowers_min_isr(request: &ChangeRequest, topology: &Topology) -> bool {
     }
 }
 
-/// Returns the brokers whose failover may not be over. Clients that stop writing are too weak a
-/// sign to throw copies away.
+/// Returns the brokers whose failover may not be over.
 fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
     context
         .state
         .outages()
-        .filter(|(_, outage)| {
-            outage.cause.needs_failover() && outage.cause != FindingKind::ClientWritesStopped
-        })
+        .filter(|(_, outage)| outage.cause.needs_failover())
         .map(|(broker, _)| broker)
         .filter(|broker| failed_ago(context, *broker) < WAIT_AFTER_FAILURE)
         .collect()

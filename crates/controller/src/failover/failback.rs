@@ -8,9 +8,7 @@ use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failba
 use tanist_failover::policy::Mode;
 use tanist_model::audit::record::Resolution;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
-use tanist_model::failover::broker_record::{
-    BrokerOutage, BrokerRecord, Phase, Restored, Suspicion,
-};
+use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::ruling::Objection;
@@ -46,12 +44,8 @@ fn has_only_waited_for_follower(
 ) -> bool {
     let state = round.step.state;
     let readings = round.step.observations.tracker.readings();
-    let Some(record) = state.brokers.get(&leader) else {
-        return false;
-    };
 
     outage.cause == FindingKind::WritesStuck
-        && !record.suspicions.contains_key(&Suspicion::ClientsCutOff)
         && readings.follower_to_blame(leader).is_some()
         && readings
             .partitions_that_wait()

@@ -13,7 +13,7 @@ use tanist_model::basics::time::LogTime;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_record::{
     BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
-    Phase, Proof, Repair, Restored, Suspicion, Transition, Trial,
+    Phase, Repair, Restored, Suspicion, Transition, Trial,
 };
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::fast_failover::OpenRequest;
@@ -299,12 +299,7 @@ impl State {
                     .insert(Suspicion::FollowersCutOffWithAcksOne, at);
             }
             Transition::TrialFailed | Transition::TrialAbandoned => {}
-            Transition::Cleared(proof) => {
-                if *proof != Proof::FollowersCopied
-                    && record.suspicions.contains_key(&Suspicion::ClientsCutOff)
-                {
-                    record.stopped_writes_accepted_at = Some(at);
-                }
+            Transition::Cleared(_) => {
                 record.suspicions.clear();
                 if let Some(outage) = &mut record.outage {
                     outage.gap_left_to_person = None;
@@ -535,11 +530,6 @@ impl State {
                 cause: kind,
                 until: cool_down_until,
             });
-            if kind.is_guess() {
-                record
-                    .suspicions
-                    .insert(Suspicion::ClientsCutOffConfirmed, snapshot.taken_at);
-            }
             self.remember_original_orders(broker, &plan.undo);
         } else if let Origin::FailedTrial { .. } = plan.origin {
             // If a change has given the partition other replicas since the trial began, its order

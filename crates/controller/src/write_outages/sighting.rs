@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::broker_views::{observed_brokers, stalled_for};
 use crate::context::StepContext;
-use tanist_failover::detect::ClusterHealth;
 use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::answer::impact::{Availability, BrokerTrouble};
 use tanist_model::answer::status::BrokerView;
@@ -59,7 +58,6 @@ pub(super) struct Blocked {
 impl Sighting {
     pub(super) fn new(
         context: &StepContext<'_>,
-        health: &ClusterHealth,
         snapshot: &Snapshot,
         previous: Option<&Self>,
     ) -> Self {
@@ -94,7 +92,7 @@ impl Sighting {
             };
 
             let kind = context.state.cause_of(incident);
-            let trouble = confirmed_trouble(&broker, kind, context, health, snapshot);
+            let trouble = confirmed_trouble(&broker, kind, context, snapshot);
             let is_new = previous.is_none_or(|previous| !previous.troubled.contains(&broker.id));
             if trouble.is_some() {
                 troubled.insert(broker.id);
@@ -249,12 +247,7 @@ impl Sighting {
     fn has_only_rough_signs(&self, broker: BrokerId, writes_wait: bool) -> bool {
         let is_found_late = matches!(
             self.incidents.get(&broker),
-            Some((
-                _,
-                FindingKind::ClientWritesStopped
-                    | FindingKind::MetadataLagging
-                    | FindingKind::SlowFollower
-            ))
+            Some((_, FindingKind::MetadataLagging | FindingKind::SlowFollower))
         );
         is_found_late || (writes_wait && !self.failures.troubles.contains_key(&broker))
     }
@@ -378,15 +371,8 @@ fn confirmed_trouble(
     broker: &BrokerView,
     kind: FindingKind,
     context: &StepContext<'_>,
-    health: &ClusterHealth,
     snapshot: &Snapshot,
 ) -> Option<BrokerTrouble> {
-    // Until a person confirms it, the clients may only have nothing to write to this broker.
-    if kind.is_guess() && snapshot.has_known_fault(broker.id) && health.of(broker.id).fails_as(kind)
-    {
-        return Some(BrokerTrouble::CutOff);
-    }
-
     // A broker that reaches the controllers again is active a moment before its lag is seen to end.
     let unfenced_at = context
         .observations

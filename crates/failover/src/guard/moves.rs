@@ -85,8 +85,6 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
             .all(|candidate| {
                 matches!(candidate.result, CandidateResult::Ineligible(_))
                     || context.is_suspected(candidate.broker)
-                    || context.gray_votes(candidate.broker, |seen| seen.kind.is_guess())
-                        >= context.votes_needed()
             }),
         // The partition takes no writes under its present leader.
         Origin::FailedTrial { .. } => true,

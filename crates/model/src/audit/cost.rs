@@ -266,10 +266,7 @@ impl CostMeter {
         if self.silence.is_none() {
             self.silence = Some(silence_before(decision));
             let load = decision.snapshot.loads.get(&finding.broker);
-            let still_copies = matches!(
-                finding.kind,
-                FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped
-            );
+            let still_copies = finding.kind == FindingKind::ClientListenerUnreachable;
             self.may_have_hurt_unseen = decision.snapshot.may_lead_unseen(finding.broker)
                 || load.is_some_and(|load| {
                     load.replicas > 0 && (load.shared_isrs == 0 || !still_copies)

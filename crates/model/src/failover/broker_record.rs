@@ -55,10 +55,6 @@ pub struct BrokerRecord {
     /// Its fast failovers that can still change Kafka. The outage lasts until they have ended.
     #[serde(skip_serializing_if = "is_default")]
     pub open_requests: Vec<OpenRequest>,
-    /// When a person last said that the broker works although it gets no records. Writes that
-    /// stopped earlier are no failure.
-    #[serde(skip_serializing_if = "is_default")]
-    pub stopped_writes_accepted_at: Option<LogTime>,
     /// When its earlier outages began, oldest first: at most [`EARLIER_OUTAGES_MAX`], for
     /// [`EARLIER_OUTAGES_KEPT_FOR`]. Only the language model is told of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -196,10 +192,6 @@ pub enum Suspicion {
     FollowersCutOff,
     /// The same, while producers wrote with acks=1. A trial that fails would delete their records.
     FollowersCutOffWithAcksOne,
-    /// Only a guess: clients have stopped writing to it, but a new key does that too.
-    ClientsCutOff,
-    /// A person has confirmed that guess, by approving the failover.
-    ClientsCutOffConfirmed,
 }
 
 /// Why a broker may lead again.
@@ -257,14 +249,6 @@ pub enum Isolation {
 }
 
 impl BrokerRecord {
-    /// Returns whether the broker is suspected for more than a guess. Another broker's failover then
-    /// avoids it even at a cost.
-    pub fn has_known_fault(&self) -> bool {
-        self.suspicions
-            .keys()
-            .any(|suspicion| *suspicion != Suspicion::ClientsCutOff)
-    }
-
     /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
     /// ask this.
     pub fn may_lead(&self, now: LogTime) -> Eligibility {
@@ -396,7 +380,6 @@ impl Suspicion {
     pub fn of(finding: &Finding) -> Option<Self> {
         match finding.kind {
             FindingKind::FollowersCutOff | FindingKind::WritesStuck => Some(Self::FollowersCutOff),
-            FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
             // These also show while the broker only follows. It is repaired when it has been
             // healthy for long enough.
             FindingKind::BrokerRecovering
@@ -411,16 +394,6 @@ impl Suspicion {
             | FindingKind::UnregisteredButRunning
             | FindingKind::ConflictingViews
             | FindingKind::Unknown => None,
-        }
-    }
-
-    /// Returns the failure that may last.
-    pub fn kind(self) -> FindingKind {
-        match self {
-            Self::FollowersCutOff | Self::FollowersCutOffWithAcksOne => {
-                FindingKind::FollowersCutOff
-            }
-            Self::ClientsCutOff | Self::ClientsCutOffConfirmed => FindingKind::ClientWritesStopped,
         }
     }
 }

@@ -51,8 +51,6 @@ pub enum FindingKind {
     /// Writes to partitions of this leader have waited for followers for half of
     /// `replica.lag.time.max.ms`. The leader or these followers can be the cause.
     WritesStuck,
-    /// The broker seems healthy, but clients have stopped writing to it, and only to it.
-    ClientWritesStopped,
     /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its
     /// disk has stalled while clients write nothing.
     MetadataLagging,
@@ -84,11 +82,6 @@ pub struct GrayFailure {
 }
 
 impl FindingKind {
-    /// Returns whether healthy clusters show the same signs. Such a finding only asks a person.
-    pub fn is_guess(self) -> bool {
-        self == Self::ClientWritesStopped
-    }
-
     /// Says what is wrong with the broker of this name. Prompts use other names than people do.
     pub fn problem(self, broker: &str) -> String {
         match self {
@@ -102,7 +95,6 @@ impl FindingKind {
             Self::FollowersCutOff => format!("other brokers do not copy from {broker}"),
             Self::SlowFollower => format!("{broker} does not copy from other brokers"),
             Self::WritesStuck => format!("writes to {broker} are stuck"),
-            Self::ClientWritesStopped => format!("clients have stopped writing to {broker}"),
             Self::MetadataLagging => format!("{broker} lags in the metadata log"),
             Self::UnregisteredButRunning => {
                 format!("{broker} runs but is not registered with Kafka")
@@ -127,11 +119,7 @@ impl FindingKind {
     pub fn is_gray(self) -> bool {
         matches!(
             self,
-            Self::DiskStalled
-                | Self::FollowersCutOff
-                | Self::SlowFollower
-                | Self::ClientWritesStopped
-                | Self::WritesStuck
+            Self::DiskStalled | Self::FollowersCutOff | Self::SlowFollower | Self::WritesStuck
         )
     }
 

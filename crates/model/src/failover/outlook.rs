@@ -91,9 +91,7 @@ impl BrokerFailure {
         match kind {
             FindingKind::BrokerCrashed | FindingKind::LeaderUnreachable => Some(Self::Crash),
             FindingKind::BrokerUnresponsive => Some(Self::Hang),
-            FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped => {
-                Some(Self::ClientsCutOff)
-            }
+            FindingKind::ClientListenerUnreachable => Some(Self::ClientsCutOff),
             FindingKind::DiskStalled => Some(Self::DiskStalled),
             FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
             FindingKind::SlowFollower

@@ -180,14 +180,6 @@ impl Snapshot {
             .map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
     }
 
-    /// See [`BrokerRecord::has_known_fault`].
-    pub fn has_known_fault(&self, broker: BrokerId) -> bool {
-        self.constraints
-            .brokers
-            .get(&broker)
-            .is_some_and(BrokerRecord::has_known_fault)
-    }
-
     /// Returns when a person has rejected a plan with this purpose for the broker, in its open
     /// incident.
     pub fn rejected_at(&self, broker: BrokerId, purpose: Purpose) -> Option<LogTime> {

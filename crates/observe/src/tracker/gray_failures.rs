@@ -1,20 +1,20 @@
 //! Finds brokers that answer, but do not do their work. Kafka notices none of this.
 //!
 //! Tanist writes no test records. The clients' own traffic is the probe: where they do not write,
-//! they do not wait either. `readings/copying.rs` judges leaders and followers, and `rules` disks and
-//! clients. `samples` reads a few partitions every second while they look suspicious. The result is
-//! this node's vote, not a finding.
+//! they do not wait either. `readings/copying.rs` judges leaders and followers, and `rules` disks.
+//! `samples` reads a few partitions every second while they look suspicious. The result is this
+//! node's vote, not a finding.
 
 mod rules;
 mod samples;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::TrackerUpdate;
 use crate::readings::{GrayEvidence, Readings};
-use rules::{LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
+use rules::{LagEpisode, STALLED_AFTER};
 use tanist_failover::timing::{COPIED_WITHIN, RECOVERS_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
@@ -46,8 +46,6 @@ pub(super) struct GrayFailures {
     lags: BTreeMap<BrokerId, LagEpisode>,
     /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
-    /// The brokers to which clients had stopped writing, according to their last regular reading.
-    without_writes: BTreeMap<BrokerId, GrayEvidence>,
     current: BTreeMap<BrokerId, GrayEvidence>,
     last_seen_at: BTreeMap<BrokerId, Timestamp>,
 }
@@ -57,19 +55,6 @@ impl GrayFailures {
     pub(super) fn note(&mut self, observation: &Observation, readings: &Readings) {
         match &observation.fact {
             Fact::Topology(_) => self.note_leaders(observation.at, readings),
-            Fact::Offsets(reading) => {
-                let is_known = self.without_writes.remove(&reading.broker).is_some();
-                let stopped = rules::stopped_writes(
-                    reading.broker,
-                    is_known,
-                    &self.partitions_settled_at,
-                    observation.at,
-                    readings,
-                );
-                if let Some(evidence) = stopped {
-                    self.without_writes.insert(reading.broker, evidence);
-                }
-            }
             Fact::Forwarded { broker, sent_at } => {
                 if let Some(lag) = self.lags.get_mut(broker) {
                     lag.note_forwarded(*sent_at, observation.at);
@@ -127,13 +112,10 @@ impl GrayFailures {
         let brokers = &current.loads;
         self.last_seen_at
             .retain(|broker, _| brokers.contains_key(broker));
-        self.without_writes
-            .retain(|broker, _| brokers.contains_key(broker));
     }
 
     /// Forgets evidence that may rest on partitions which the broker no longer leads.
     fn forget_failure_as_leader(&mut self, broker: BrokerId) {
-        self.without_writes.remove(&broker);
         if self
             .current
             .get(&broker)
@@ -212,18 +194,6 @@ impl GrayFailures {
     ) -> BTreeMap<BrokerId, GrayEvidence> {
         let mut evidence = BTreeMap::new();
 
-        for (broker, stopped) in &self.without_writes {
-            // Disturbed followers cannot explain a stop that was found before.
-            let settled_at = if self.votes_for(FindingKind::ClientWritesStopped, *broker) {
-                self.works_since(*broker, signs)
-            } else {
-                self.writes_settled_at(*broker, signs, readings)
-            };
-            if settled_at.is_some_and(|at| now.since(at) >= WRITES_STOPPED_AFTER) {
-                evidence.insert(*broker, *stopped);
-            }
-        }
-
         evidence.extend(
             readings.copying_votes(now, &self.partitions_settled_at, |broker| {
                 self.works_since(broker, signs)
@@ -284,23 +254,6 @@ impl GrayFailures {
         self.current
             .get(&broker)
             .is_some_and(|evidence| evidence.kind == kind)
-    }
-
-    /// Returns from when on writes to a leader have no harmless reason to stop. `None` if the
-    /// leader does not answer.
-    fn writes_settled_at(
-        &self,
-        leader: BrokerId,
-        signs: &BTreeMap<BrokerId, BrokerSigns>,
-        readings: &Readings,
-    ) -> Option<Timestamp> {
-        // Writes with acks=all also stop while a follower is disturbed.
-        let settled_at = followers_of(leader, readings)
-            .into_iter()
-            .filter_map(|follower| self.works_since(follower, signs))
-            .fold(self.works_since(leader, signs)?, Ord::max);
-
-        Some(settled_at)
     }
 
     /// Returns the end of a broker's last pause or lag, which stops all its work at once.
@@ -377,20 +330,6 @@ impl GrayFailures {
             .get(&broker)
             .map(|at| truncate_to_ms(now.since(*at)))
     }
-}
-
-fn followers_of(leader: BrokerId, readings: &Readings) -> BTreeSet<BrokerId> {
-    let Some(topology) = readings.topology() else {
-        return BTreeSet::new();
-    };
-
-    topology
-        .partitions
-        .values()
-        .filter(|partition| partition.leader == Some(leader))
-        .flat_map(|partition| partition.isr.iter().copied())
-        .filter(|member| *member != leader)
-        .collect()
 }
 
 fn answers(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {

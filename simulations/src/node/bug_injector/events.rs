@@ -224,8 +224,7 @@ fn alter_gray_vote(bug: InjectedBug, seen: GrayFailure) -> Option<GrayFailure> {
     match (bug, seen.kind) {
         (InjectedBug::MissesStalledDisks, FindingKind::DiskStalled)
         | (InjectedBug::MissesCutOffFollowers, FindingKind::FollowersCutOff)
-        | (InjectedBug::MissesSlowFollowers, FindingKind::SlowFollower)
-        | (InjectedBug::MissesStoppedWrites, FindingKind::ClientWritesStopped) => None,
+        | (InjectedBug::MissesSlowFollowers, FindingKind::SlowFollower) => None,
         (InjectedBug::ConfusesGrayFailures, _) => Some(GrayFailure {
             kind: FindingKind::DiskStalled,
             ..seen

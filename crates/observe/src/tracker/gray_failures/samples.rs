@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::rules::{LagEpisode, leader_of, was_busy};
+use super::rules::{LagEpisode, was_busy};
 use crate::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -179,4 +179,8 @@ fn busiest(
         .collect();
     busy.sort_by_key(|replica| Reverse(replica.records_per_s));
     busy.into_iter().map(|replica| replica.id)
+}
+
+fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {
+    readings.topology()?.partitions.get(id)?.leader
 }

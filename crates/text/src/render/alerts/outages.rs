@@ -436,12 +436,11 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
 
     match failed.first() {
         _ if down > 0 && down == brokers_total => format!("all {brokers_total} brokers are down"),
-        // The sentences of these kinds end with the broker, so they can name several.
+        // The sentence of this kind ends with the broker, so it can name several.
         Some(first)
-            if matches!(
-                first.kind,
-                FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff
-            ) && failed.iter().all(|broker| broker.kind == first.kind) =>
+            if failed
+                .iter()
+                .all(|broker| broker.kind == FindingKind::FollowersCutOff) =>
         {
             first.kind.problem(&names(&|_| true))
         }

@@ -27,7 +27,6 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         FindingKind::FollowersCutOff => format!("other brokers did not copy from {broker}"),
         FindingKind::WritesStuck => format!("writes to {broker} were stuck"),
         FindingKind::SlowFollower => format!("{broker} did not copy from other brokers"),
-        FindingKind::ClientWritesStopped => format!("clients had stopped writing to {broker}"),
         FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),
         FindingKind::UnregisteredButRunning => {
             format!("{broker} ran but was not registered with Kafka")
@@ -139,10 +138,6 @@ pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
         FindingKind::WritesStuck => {
             "its high watermarks have stood still for half of replica.lag.time.max.ms, and either \
              it or its followers are the cause"
-        }
-        FindingKind::ClientWritesStopped => {
-            "its busy partitions have stopped together, and other leaders still get records of \
-             these topics"
         }
         _ => return None,
     })

@@ -28,12 +28,6 @@ pub(in crate::render) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Opt
         FindingKind::SlowFollower => {
             text!("Check the disks of {broker}, and its network to the other brokers")
         }
-        FindingKind::ClientWritesStopped => {
-            text!(
-                "Check whether clients can reach {broker} at the address that it advertises, or \
-                 have just stopped"
-            )
-        }
         _ => return None,
     })
 }
