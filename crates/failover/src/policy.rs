@@ -126,7 +126,7 @@ const MODE_HELP: &str = "\
 first, except to take back
 or end what a person has approved. \"auto\" makes changes at once that can be undone in \
 seconds, and copies
-replicas that partitions have lost. It asks about all other changes.
+replicas that a failover has removed. It asks about all other changes.
 \"approve\" and \"auto\" use fast failovers (act.fast_failover), which have two risks. First, Kafka
 does not document their request: other forms of it have halted controllers, and a patch release
 can change it. Second, a race can remove the failed broker's replicas until Tanist has copied them

@@ -326,16 +326,13 @@ impl FreshFailures {
     }
 }
 
-/// Returns the partitions that have fewer replicas than most of their topic, with the number that
-/// most have.
+/// Returns the partitions that have fewer replicas than most of their topic.
 ///
 /// Kafka gives all partitions of a topic the same number of replicas, so these have lost some.
 /// Leaves out topics that somebody is reassigning, because that takes one partition after the
 /// other.
-pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeMap<PartitionId, usize> {
-    let mut lost: BTreeMap<PartitionId, usize> = partitions_with_fewer_replicas(topology)
-        .into_iter()
-        .collect();
+pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeSet<PartitionId> {
+    let mut lost = partitions_with_fewer_replicas(topology);
     if !lost.is_empty() {
         let reassigning: BTreeSet<TopicId> = topology
             .partitions
@@ -343,7 +340,7 @@ pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeMap<PartitionI
             .filter(|(_, partition)| partition.reassigning)
             .map(|(id, _)| id.topic)
             .collect();
-        lost.retain(|id, _| !reassigning.contains(&id.topic));
+        lost.retain(|id| !reassigning.contains(&id.topic));
     }
     lost
 }
@@ -386,9 +383,8 @@ pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topo
     })
 }
 
-/// Returns the partitions with fewer replicas than most of their topic, with the number that most
-/// have.
-fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usize)> {
+/// Returns the partitions with fewer replicas than most of their topic.
+fn partitions_with_fewer_replicas(topology: &Topology) -> BTreeSet<PartitionId> {
     let mut counts: BTreeMap<TopicId, BTreeMap<usize, u32>> = BTreeMap::new();
     for (id, partition) in &topology.partitions {
         let partitions = counts
@@ -401,15 +397,15 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
 
     counts.retain(|_, counts| counts.len() > 1);
     if counts.is_empty() {
-        return Vec::new();
+        return BTreeSet::new();
     }
 
-    let mut fewer = Vec::new();
+    let mut fewer = BTreeSet::new();
     for (id, partition) in &topology.partitions {
         if let Some(usual) = counts.get(&id.topic).and_then(usual_replica_count)
             && partition.replicas.len() < usual
         {
-            fewer.push((*id, usual));
+            fewer.insert(*id);
         }
     }
     fewer
@@ -478,29 +474,27 @@ mod tests {
         let lost = |lines: &str| {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{lines}\n"));
             let lost = partitions_with_lost_replicas(&snapshot.topology);
-            lost.into_iter()
-                .map(|(id, count)| (id.number, count))
-                .collect::<Vec<_>>()
+            lost.into_iter().map(|id| id.number).collect::<Vec<_>>()
         };
         let three = "p0..p1 led b1 of 1,2,3 isr 1,2,3\n";
         assert_eq!(
             lost(&format!(
                 "{three}p2 led b1 of 1 isr 1\np3 led b1 of 1,2 isr 1"
             )),
-            [(2, 3), (3, 3)]
+            [2, 3]
         );
 
         assert_eq!(
             lost("p0 led b1 of 1,2,3 isr 1,2,3\np1 led b1 of 1 isr 1"),
-            [(1, 3)]
+            [1]
         );
         assert_eq!(
             lost("p0 led b1 of 1,2,3 isr 1,2,3\np1..p3 led b1 of 1,2 isr 1,2"),
-            [],
+            [0; 0],
             "p0 has one more than usual"
         );
 
-        assert_eq!(lost("p0 led b1 of 1 isr 1\np1 led b2 of 2 isr 2"), []);
+        assert_eq!(lost("p0 led b1 of 1 isr 1\np1 led b2 of 2 isr 2"), [0; 0]);
     }
 
     #[test]

@@ -104,7 +104,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
 
     // If a partition has lost replicas, the settings of its topic are not the reason.
     let lost_by_broker = state.lost_replicas(&snapshot.topology);
-    unexplained.retain(|one| !lost_replicas.contains_key(&one.id));
+    unexplained.retain(|one| !lost_replicas.contains(&one.id));
     unexplained.retain(|one| !lost_by_broker.values().any(|lost| lost.contains(&one.id)));
     problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
     problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
@@ -216,6 +216,6 @@ pub(super) struct JudgedTopology {
     pub(super) topology: Arc<Topology>,
     pub(super) failures: FreshFailures,
     pub(super) unhealthy: Vec<UnhealthyPartition>,
-    /// The partitions that have lost replicas, with the number that they should have.
-    pub(super) lost_replicas: BTreeMap<PartitionId, usize>,
+    /// The partitions that have lost replicas, although no failover explains that.
+    pub(super) lost_replicas: BTreeSet<PartitionId>,
 }

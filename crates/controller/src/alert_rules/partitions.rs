@@ -1,17 +1,18 @@
 //! Alerts about partitions: those that do not work, have no copy to spare, or have lost replicas or
 //! records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::problem::{
     AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
 };
 use crate::broker_views::fenced_but_running;
-use crate::changes::lost_replicas::replica_requests;
+use crate::state::State;
 use tanist_failover::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
 use tanist_model::answer::impact::Availability;
-use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, TopicId};
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::MissingData;
@@ -19,7 +20,9 @@ use tanist_model::kafka::topology::{PartitionSet, Topology};
 use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::forecast::topic_counts;
-use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
+use tanist_observe::partition_health::{
+    FreshFailures, UnhealthyPartition, partitions_with_lost_replicas,
+};
 use tanist_text::render::alerts::{
     AffectedPartitions, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
     no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
@@ -43,7 +46,12 @@ const ONE_REPLICA_LEFT_MAX: Duration = Duration::from_mins(1);
 /// By then, a second reading of the metadata has confirmed that a failed broker has lost replicas.
 const LOSS_CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 
-/// How long partitions may lack replicas before that is a ticket. Tanist usually adds them before.
+/// How long a partition may have fewer replicas than the others of its topic before that is a
+/// ticket. Another tool may be changing the topic step by step.
+const FEWER_REPLICAS_MAX: Duration = Duration::from_mins(2);
+
+/// How long a broker without an incident may lack replicas before that is a ticket. Tanist usually
+/// returns them before.
 const LOST_REPLICAS_MAX: Duration = Duration::from_mins(20);
 
 /// Returns the brokers that keep a partition from being healthy.
@@ -447,10 +455,24 @@ pub(super) fn spare_copy_problem(
     Some(AlertProblem::ticket("no-copy-to-spare", text, after))
 }
 
-/// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is
-/// only an alert if that fails, or if a single replica is left.
+/// Returns the partitions with fewer replicas than most of their topic, unless an incident
+/// remembers where some of them were.
+pub(super) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeSet<PartitionId> {
+    let mut lost = partitions_with_lost_replicas(topology);
+    let known: BTreeSet<TopicId> = state
+        .lost_replicas(topology)
+        .values()
+        .flat_map(PartitionSet::iter)
+        .map(|id| id.topic)
+        .collect();
+    lost.retain(|id| !known.contains(&id.topic));
+    lost
+}
+
+/// Describes partitions that have fewer replicas than the others of their topic. Only a person adds
+/// replicas to them.
 pub(super) fn lost_replicas_problem(
-    lost: &BTreeMap<PartitionId, usize>,
+    lost: &BTreeSet<PartitionId>,
     topology: &Topology,
 ) -> Option<AlertProblem> {
     if lost.is_empty() {
@@ -458,22 +480,19 @@ pub(super) fn lost_replicas_problem(
     }
 
     let last: PartitionSet = lost
-        .keys()
+        .iter()
         .filter(|id| has_one_replica(id, topology))
         .copied()
         .collect();
 
-    let all: PartitionSet = lost.keys().copied().collect();
-    let requests = replica_requests(lost, topology);
-    let text = lost_replicas(
-        &all,
-        &last,
-        requests.only_lost.values(),
-        requests.more_than_lost.values(),
-        topology,
-    );
+    let all: PartitionSet = lost.iter().copied().collect();
+    let topics: BTreeSet<TopicId> = lost.iter().map(|id| id.topic).collect();
+    let requests = topics
+        .into_iter()
+        .filter_map(|topic| replica_request(topic, topology));
+    let text = lost_replicas(&all, &last, requests, topology);
 
-    let mut problem = AlertProblem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
+    let mut problem = AlertProblem::ticket("lost-replicas", text, FEWER_REPLICAS_MAX);
     if !last.is_empty() {
         problem
             .levels
@@ -481,6 +500,21 @@ pub(super) fn lost_replicas_problem(
     }
 
     Some(problem)
+}
+
+/// Returns the request that gives all partitions of a topic as many replicas as any of them has.
+fn replica_request(topic: TopicId, topology: &Topology) -> Option<ChangeRequest> {
+    let count = topology
+        .partitions_of(topic)
+        .map(|(_, partition)| partition.replicas.len())
+        .max()?;
+
+    let topic = topology.topics.get(&topic)?;
+    Some(ChangeRequest::Replicas {
+        topic: topic.name.parse().ok()?,
+        count: u16::try_from(count).ok()?,
+        internal: topic.internal,
+    })
 }
 
 fn has_one_replica(id: &PartitionId, topology: &Topology) -> bool {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::all_problems::{JudgedTopology, problems};
 use super::brokers::answers_most_nodes;
+use super::partitions::unexplained_losses;
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::broker_views::observed_brokers;
-use crate::changes::lost_replicas::unexplained_losses;
 use crate::context::Now;
 use tanist_model::answer::impact::BrokerTrouble;
 use tanist_model::basics::time::{Timestamp, millis};

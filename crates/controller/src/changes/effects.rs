@@ -154,7 +154,7 @@ fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
 
 /// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment
 /// runs.
-pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
+fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
     let snapshot = round.snapshot;
     let mut brokers = snapshot.topology.brokers.iter();

@@ -1,13 +1,14 @@
-//! Requests the replicas that partitions have lost, as a person would with `tanist change`.
+//! Returns the replicas that a broker has lost during a failover, as a person would with
+//! `tanist change return`.
 //!
-//! If an original order shows where a replica was, it returns to that broker. Otherwise, only
-//! the other partitions of its topic show that it is missing.
+//! Only an original order shows such a loss. If a partition merely has fewer replicas than the
+//! others of its topic, another tool may want that, so Tanist only alerts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::effects::{is_idle, start_own_change};
+use super::effects::start_own_change;
 use crate::context::{StepContext, cannot_act};
 use crate::failover::decision::DecisionContext;
 use crate::planning::PLANNING_TIME_MAX;
@@ -16,15 +17,11 @@ use crate::state::State;
 use tanist_change_planner::tanist_settings::plan_tanist_change;
 use tanist_failover::detect::Contact;
 use tanist_model::audit::change::ChangeStatus;
-use tanist_model::basics::ids::{
-    Actor, BrokerId, ChangeId, IncidentId, PartitionId, RequestId, TopicId,
-};
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, IncidentId, RequestId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::fast_failover::FastFailover;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
 use tanist_model::settings::changeable::FAST_FAILOVER;
-use tanist_observe::partition_health::partitions_with_lost_replicas;
 
 /// How long replicas must be missing if no failure of their broker explains it. Another tool may be
 /// changing the topic step by step.
@@ -37,9 +34,8 @@ const REPEAT_AFTER: Duration = Duration::from_hours(1);
 /// that cannot move yet.
 const RETURNS_MAX: usize = 3;
 
-/// How often the partitions of the open incidents are checked, and how often all of them.
+/// How often the partitions of the open incidents are checked.
 const RETURN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Sets `act.fast_failover` to `never` if Kafka has answered such a request in time and has still
 /// removed replicas. Returns whether it did. A person can take that back like every other change of
@@ -99,23 +95,12 @@ fn is_switched_since(incident: IncidentId, state: &State) -> bool {
 pub(crate) struct LostReplicas {
     return_check_due_at: Timestamp,
     brokers: BTreeMap<BrokerId, Timestamp>,
-    topic_check_due_at: Timestamp,
-    topics: BTreeMap<TopicId, Timestamp>,
 }
 
 impl LostReplicas {
-    /// Returns the next request for lost replicas. `found` are the brokers with a failure.
-    pub(crate) fn request(
-        &mut self,
-        round: &DecisionContext<'_, '_>,
-        found: &[BrokerId],
-    ) -> Option<ChangeRequest> {
-        self.return_to_broker(round, found)
-            .or_else(|| self.add_to_topic(round, found))
-    }
-
     /// Returns the request for all lost replicas of one broker, as soon as that broker is healthy.
-    fn return_to_broker(
+    /// `found` are the brokers with a failure.
+    pub(crate) fn request(
         &mut self,
         round: &DecisionContext<'_, '_>,
         found: &[BrokerId],
@@ -145,7 +130,7 @@ impl LostReplicas {
             let is_due = state.outage(broker).is_some() || now.since(lost_since) >= LOST_FOR;
 
             let request = ChangeRequest::Return { broker };
-            if is_healthy && is_due && may_request(&request, since, RETURNS_MAX, round) {
+            if is_healthy && is_due && may_request(&request, since, round) {
                 self.return_check_due_at = now.plus(PLANNING_TIME_MAX);
                 return Some(request);
             }
@@ -153,54 +138,13 @@ impl LostReplicas {
 
         None
     }
-
-    /// Returns the request for the lost replicas of one topic, once all brokers work.
-    fn add_to_topic(
-        &mut self,
-        round: &DecisionContext<'_, '_>,
-        found: &[BrokerId],
-    ) -> Option<ChangeRequest> {
-        let now = round.step.now.at;
-        let state = round.step.state;
-        let topology = &round.snapshot.topology;
-        if now < self.topic_check_due_at {
-            return None;
-        }
-
-        self.topic_check_due_at = now.plus(TOPIC_CHECK_INTERVAL);
-        let requests = replica_requests(&unexplained_losses(state, topology), topology).only_lost;
-        let is_calm = found.is_empty() && is_idle(round);
-        self.topics
-            .retain(|topic, _| is_calm && requests.contains_key(topic));
-        for topic in requests.keys() {
-            self.topics.entry(*topic).or_insert(now);
-        }
-
-        let (topic, request) = requests.into_iter().find(|(topic, request)| {
-            let is_due = self
-                .topics
-                .get(topic)
-                .is_some_and(|since| now.since(*since) >= LOST_FOR);
-            is_due && may_request(request, ChangeId(IncidentId(0)), 1, round)
-        })?;
-
-        // If Tanist must not change this topic, the next one gets its turn.
-        self.topics.insert(topic, now);
-        Some(request)
-    }
 }
 
-/// Returns whether Tanist may make a request now, which may have been carried out `done_max` times
-/// within an hour. Changes before `since` do not count.
+/// Returns whether Tanist may make a request now. Changes before `since` do not count.
 ///
 /// If such a change has failed or was rejected, people know about it. If it is needed again and
 /// again, another tool takes the replicas away.
-fn may_request(
-    request: &ChangeRequest,
-    since: ChangeId,
-    done_max: usize,
-    round: &DecisionContext<'_, '_>,
-) -> bool {
+fn may_request(request: &ChangeRequest, since: ChangeId, round: &DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
     let mut same = state
         .changes
@@ -221,110 +165,5 @@ fn may_request(
         )
     });
 
-    cannot_act(round.step).is_none() && state.queue().is_empty() && done < done_max && !is_known
-}
-
-/// Returns the partitions with fewer replicas than most of their topic, unless an incident
-/// remembers where some of them were.
-pub(crate) fn unexplained_losses(
-    state: &State,
-    topology: &Topology,
-) -> BTreeMap<PartitionId, usize> {
-    let mut lost = partitions_with_lost_replicas(topology);
-    let known: BTreeSet<TopicId> = state
-        .lost_replicas(topology)
-        .values()
-        .flat_map(PartitionSet::iter)
-        .map(|id| id.topic)
-        .collect();
-    lost.retain(|id, _| !known.contains(&id.topic));
-    lost
-}
-
-/// For each topic with lost replicas, the request that gives all its partitions as many replicas as
-/// any of them should have.
-#[derive(Debug, Default)]
-pub(crate) struct ReplicaRequests {
-    /// These add only what was lost.
-    pub(crate) only_lost: BTreeMap<TopicId, ChangeRequest>,
-    /// These would give some partitions more replicas than they had, so only a person may make
-    /// them.
-    pub(crate) more_than_lost: BTreeMap<TopicId, ChangeRequest>,
-}
-
-pub(crate) fn replica_requests(
-    lost: &BTreeMap<PartitionId, usize>,
-    topology: &Topology,
-) -> ReplicaRequests {
-    let topics: BTreeSet<TopicId> = lost.keys().map(|id| id.topic).collect();
-
-    let mut requests = ReplicaRequests::default();
-    for topic in topics {
-        let counts: BTreeSet<usize> = topology
-            .partitions_of(topic)
-            .map(|(id, partition)| lost.get(&id).copied().unwrap_or(partition.replicas.len()))
-            .collect();
-        let Some(request) = counts
-            .last()
-            .and_then(|count| replica_request(topic, *count, topology))
-        else {
-            continue;
-        };
-
-        if counts.len() == 1 {
-            requests.only_lost.insert(topic, request);
-        } else {
-            requests.more_than_lost.insert(topic, request);
-        }
-    }
-
-    requests
-}
-
-fn replica_request(topic: TopicId, count: usize, topology: &Topology) -> Option<ChangeRequest> {
-    let topic = topology.topics.get(&topic)?;
-    Some(ChangeRequest::Replicas {
-        topic: topic.name.parse().ok()?,
-        count: u16::try_from(count).ok()?,
-        internal: topic.internal,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tanist_failover::fixture::{PLAIN, parse, partition};
-
-    #[test]
-    fn lost_replicas_are_requested_only_if_no_other_partition_would_lose_one() {
-        let requested = |more: &str| {
-            let lines = "p0..p2 led b1 of 1,2,3 isr 1,2,3\np3 led b1 of 1 isr 1\n";
-            let (snapshot, _) = parse(&format!(
-                "broker b1\nbroker b2\nbroker b3\nbroker b4\n{lines}{more}"
-            ));
-            let lost = partitions_with_lost_replicas(&snapshot.topology);
-            assert_eq!(lost.values().collect::<Vec<_>>(), [&3]);
-            replica_requests(&lost, &snapshot.topology)
-                .only_lost
-                .into_values()
-                .collect::<Vec<_>>()
-        };
-
-        let [ChangeRequest::Replicas { count: 3, .. }] = requested("")[..] else {
-            panic!("{:?}", requested(""))
-        };
-
-        assert_eq!(requested("p4 led b1 of 1,2,3,4 isr 1,2,3,4\n"), []);
-    }
-
-    #[test]
-    fn replica_that_only_one_partition_had_is_not_added_to_all() {
-        let (snapshot, _) = parse(PLAIN);
-        let requests = replica_requests(&[(partition(0), 4)].into(), &snapshot.topology);
-        assert!(requests.only_lost.is_empty());
-        assert!(matches!(
-            requests.more_than_lost.values().next(),
-            Some(ChangeRequest::Replicas { count: 4, .. })
-        ));
-    }
+    cannot_act(round.step).is_none() && state.queue().is_empty() && done < RETURNS_MAX && !is_known
 }

@@ -189,7 +189,7 @@ fn new_change(
         // election, which can lose far more.
         Risk::DataLoss if plan.request.is_recovery() => 1,
         Risk::DataLoss => DATA_LOSS_APPROVERS,
-        // Tanist itself only requests replicas that partitions have lost.
+        // Tanist itself only requests replicas that were lost during a failover.
         Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Actor::Tanist),
         Risk::None => 0,
         Risk::Reversible => {

@@ -194,13 +194,11 @@ pub fn no_copy_to_spare(
 }
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those
-/// with a single one. Both lists of requests would add the lost replicas. Those in `more_than_lost`
-/// would also add others.
-pub fn lost_replicas<'a>(
+/// with a single one. Each request would add the replicas of one topic.
+pub fn lost_replicas(
     partitions: &PartitionSet,
     last: &PartitionSet,
-    only_lost: impl Iterator<Item = &'a ChangeRequest>,
-    more_than_lost: impl Iterator<Item = &'a ChangeRequest>,
+    requests: impl Iterator<Item = ChangeRequest>,
     topology: &Topology,
 ) -> AlertText {
     let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
@@ -222,21 +220,14 @@ pub fn lost_replicas<'a>(
         .then_some(risk.into())
         .into_iter()
         .collect();
-    let mut advise = |remedy: &str, action: &str, requests: Vec<&ChangeRequest>| {
-        details.extend((!requests.is_empty()).then(|| remedy.into()));
-        let named = requests.into_iter().take(NAMED_TOPICS_MAX);
-        details.extend(named.map(|request| text!("{action}: {}", actions::change(request))));
-    };
-
-    let remedy =
-        "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
-    advise(remedy, "Add them now", only_lost.collect());
-    let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
-    advise(
-        remedy,
-        "To give each partition as many replicas as any of them had",
-        more_than_lost.collect(),
+    details.push(
+        "Tanist does not add replicas by itself here, because another tool may have removed them \
+         on purpose."
+            .into(),
     );
+    for request in requests.take(NAMED_TOPICS_MAX) {
+        details.push(text!("To add them: {}", actions::change(&request)));
+    }
 
     AlertText::new(title, details).about_partitions()
 }
