@@ -167,6 +167,13 @@ fn read_options(arguments: &Arguments, out: &mut impl Write) -> anyhow::Result<O
              uses librdkafka, add --client librdkafka."
         )?;
     }
+    if !arguments.no_transactions && settings.contains_key("socket.timeout.ms") {
+        writeln!(
+            out,
+            "Transactions keep librdkafka's default request timeout of about 60 s, because a short \
+             one can cause a fatal error (docs/guides/lost-host.md)."
+        )?;
+    }
     if !translated.not_applied.is_empty() {
         writeln!(out, "Not applied: {}", translated.not_applied.join(", "))?;
     }

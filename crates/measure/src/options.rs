@@ -46,12 +46,14 @@ impl Options {
         config
     }
 
-    /// Leaves out the settings that librdkafka does not allow with transactions.
+    /// Leaves out the settings that librdkafka does not allow with transactions, and
+    /// `socket.timeout.ms`, because a short one can cause a fatal error.
     pub(crate) fn transactional_producer(&self, id: &str) -> ClientConfig {
         let mut config = self.common();
         config
             .set("transactional.id", id)
-            .set("enable.idempotence", "true");
+            .set("enable.idempotence", "true")
+            .remove("socket.timeout.ms");
         for name in self.against_idempotence() {
             config.remove(name);
         }
@@ -59,10 +61,11 @@ impl Options {
         let limit_ms = self
             .number("transaction.timeout.ms")
             .unwrap_or(TRANSACTION_TIMEOUT_MS);
-        for name in ["delivery.timeout.ms", "socket.timeout.ms"] {
-            if self.number(name).is_some_and(|ms| ms >= limit_ms) {
-                config.remove(name);
-            }
+        if self
+            .number("delivery.timeout.ms")
+            .is_some_and(|ms| ms >= limit_ms)
+        {
+            config.remove("delivery.timeout.ms");
         }
 
         config

@@ -109,17 +109,20 @@ fn doctor_says_first_whether_tanist_is_ready() {
         request.timeout.ms=3000
         socket.connection.setup.timeout.ms=2000
 
-        # Producers and consumers: librdkafka
+        # Consumers, and producers without transactions: librdkafka
         socket.timeout.ms=3000
         socket.connection.setup.timeout.ms=2000
 
+        # Transactional producers: librdkafka
+        socket.connection.setup.timeout.ms=2000
+
           gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With these
-                    settings and Kafka alone, they paused for about 10 s. Transactions can still wait 30 s for their
-                    coordinator.
+                    settings and Kafka alone, they paused for about 10 s.
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
-          risk    A transactional producer of librdkafka can get a fatal error when the host returns.
+          limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the lost host. Do
+                    not shorten socket.timeout.ms for transactional producers: that can cause a fatal error.
 
         If the host had the active controller, brokers with default timeouts forward Tanist's requests to it for 30 s.
           Tanist is then no faster than Kafka alone.
@@ -189,17 +192,20 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
         request.timeout.ms=3000
         socket.connection.setup.timeout.ms=2000
 
-        # Producers and consumers: librdkafka
+        # Consumers, and producers without transactions: librdkafka
         socket.timeout.ms=3000
         socket.connection.setup.timeout.ms=2000
 
+        # Transactional producers: librdkafka
+        socket.connection.setup.timeout.ms=2000
+
           gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With these
-                    settings and Kafka alone, they paused for about 10 s. Transactions can still wait 30 s for their
-                    coordinator.
+                    settings and Kafka alone, they paused for about 10 s.
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
-          risk    A transactional producer of librdkafka can get a fatal error when the host returns.
+          limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the lost host. Do
+                    not shorten socket.timeout.ms for transactional producers: that can cause a fatal error.
 
         If the host had the active controller, brokers with default timeouts forward Tanist's requests to it for 30 s.
           Tanist is then no faster than Kafka alone.
@@ -254,17 +260,20 @@ fn doctor_says_what_happens_without_the_right_to_fail_over() {
         request.timeout.ms=3000
         socket.connection.setup.timeout.ms=2000
 
-        # Producers and consumers: librdkafka
+        # Consumers, and producers without transactions: librdkafka
         socket.timeout.ms=3000
         socket.connection.setup.timeout.ms=2000
 
+        # Transactional producers: librdkafka
+        socket.connection.setup.timeout.ms=2000
+
           gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With these
-                    settings and Kafka alone, they paused for about 10 s. Transactions can still wait 30 s for their
-                    coordinator.
+                    settings and Kafka alone, they paused for about 10 s.
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
-          risk    A transactional producer of librdkafka can get a fatal error when the host returns.
+          limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the lost host. Do
+                    not shorten socket.timeout.ms for transactional producers: that can cause a fatal error.
 
         If the host had the active controller, brokers with default timeouts forward Tanist's requests to it for 30 s.
           Tanist is then no faster than Kafka alone.

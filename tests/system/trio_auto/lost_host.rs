@@ -2,7 +2,7 @@
 //! node. All clients are connected before the fault. Needs root.
 //!
 //! Each case prints its figures, and has a limit that Kafka alone would exceed. The goals for these
-//! times are in `BENCHMARKS.md`.
+//! times are in `BENCHMARKS.md`. No client may get a fatal error.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,11 +19,14 @@ use crate::late_requests::forget_pauses;
 use crate::replicas::{await_replicas, replicas};
 use crate::testbed::{AutoTestbed, PATIENCE, mode_auto, until};
 
-/// Kafka's default of `request.timeout.ms` in brokers.
-const BROKER_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// A shorter pause shows that no broker or client has waited for a default timeout of 30 s or more.
 const BEFORE_DEFAULT_TIMEOUTS: Duration = Duration::from_secs(25);
+
+/// Transactional producers keep librdkafka's default timeout, so a request to the lost host may
+/// wait that long. No second default timeout may follow. A coordinator's 30 s for the markers run
+/// at the same time.
+const TRANSACTIONS_PAUSE_MAX: Duration =
+    timeouts::CLIENT_TIMEOUT.saturating_add(BEFORE_DEFAULT_TIMEOUTS);
 
 /// The lowest value of `isolate.after`.
 const ISOLATE_AFTER: Duration = Duration::from_secs(5);
@@ -81,38 +84,13 @@ pub(crate) async fn example_script_frees_default_clients(testbed: &AutoTestbed) 
 }
 
 async fn check_recommended_settings(testbed: &AutoTestbed, name: &str, victim: Victim) {
-    let earlier = marker_timeouts(&testbed.cluster);
     let pauses = lose_host(testbed, name, victim, timeouts::LIBRDKAFKA).await;
-    let stuck_markers = marker_timeouts(&testbed.cluster) - earlier;
-    println!("{name}: {stuck_markers} requests with transaction markers have timed out");
 
-    // Transactions need several requests, so on a busy machine they can outlast Kafka's fence.
     // Only writes and reads prove that Tanist has replaced the leaders.
     assert_pauses(&pauses, |activity| match activity {
-        Activity::Transactions if stuck_markers > 0 => {
-            BROKER_REQUEST_TIMEOUT + BEFORE_DEFAULT_TIMEOUTS
-        }
-        Activity::Transactions => BEFORE_DEFAULT_TIMEOUTS,
+        Activity::Transactions => TRANSACTIONS_PAUSE_MAX,
         _ => victim.earliest_fence(),
     });
-}
-
-/// Counts how often coordinators have waited in vain for a broker to end a transaction. No failover
-/// shortens that wait (`docs/guides/lost-host.md`).
-fn marker_timeouts(cluster: &Cluster) -> usize {
-    let mut count = 0;
-    for broker in cluster.brokers() {
-        let path = cluster
-            .folder()
-            .join(format!("node-{}/server.log", broker.0));
-        count += fs::read_to_string(path)
-            .unwrap()
-            .lines()
-            .filter(|line| line.contains("[TransactionCoordinator"))
-            .filter(|line| line.contains("due to request timeout"))
-            .count();
-    }
-    count
 }
 
 /// Returns the recommended settings of brokers, each as `KEY=VALUE`.
@@ -174,8 +152,12 @@ pub(crate) fn with_example_script(cluster: &Cluster) -> TrioOptions {
         )
 }
 
-/// Loses and repairs a host, and checks that no record or replica is missing afterwards. Returns
-/// the pauses until the repair.
+/// Loses and repairs a host, and checks that no client has failed and no record or replica is
+/// missing afterwards. Returns the pauses that the loss has caused.
+///
+/// With short timeouts, the repair does not wait for transactions, whose producers keep the
+/// default. That is as long as `transaction.timeout.ms`, after which Kafka may fence them
+/// (`docs/guides/lost-host.md`).
 async fn lose_host(
     testbed: &AutoTestbed,
     name: &str,
@@ -193,7 +175,8 @@ async fn lose_host(
     measurement.reset();
     let began = cluster.lose_host(host).unwrap();
     tokio::time::sleep(LOST_FOR_MIN).await;
-    let pauses = await_end_of_pauses(&measurement, began).await;
+    let ends_later = |activity| activity == Activity::Transactions && !client_settings.is_empty();
+    let mut pauses = await_end_of_pauses(&measurement, began, |it| !ends_later(it)).await;
     print_pauses(name, &format!("{host} lost"), &pauses);
 
     let survivor = host.0 % 3 + 1;
@@ -211,13 +194,21 @@ async fn lose_host(
     cluster.await_all_brokers_listed(PATIENCE).await.unwrap();
     await_replicas(testbed, &before).await;
     testbed.await_calm().await;
-    await_end_of_pauses(&measurement, repaired).await;
+    for (activity, after) in await_end_of_pauses(&measurement, repaired, |_| true).await {
+        if ends_later(activity) {
+            let longest = after.longest.max(pauses[&activity].longest);
+            pauses.insert(activity, Pause { longest, ..after });
+        }
+    }
 
     let report = measurement.finish();
     print_pauses(name, "repair and failback", &report.pauses);
     let losses = report.losses.unwrap();
     println!("{name}: {} acknowledged, {losses:?}", report.acknowledged);
     assert_eq!(losses.lost, 0, "acknowledged records are lost");
+    for (activity, pause) in &report.pauses {
+        assert_eq!(pause.fatal, None, "{activity} have had a fatal error");
+    }
 
     cluster.delete_topic(name).await.unwrap();
     testbed.verified().await;
@@ -239,6 +230,7 @@ pub(crate) async fn elect_preferred_leaders(cluster: &Cluster) {
 async fn start_clients(cluster: &Cluster, topic: &str, settings: &[(&str, u32)]) -> Measurement {
     let plan = TopicPlan::spread(topic, PARTITIONS, &cluster.brokers());
     cluster.create_topic(&plan).await.unwrap();
+    // The transactional producers leave out `socket.timeout.ms`, as Tanist recommends.
     let options = Options::new(&cluster.bootstrap(Listener::Clients), topic).with(settings);
 
     // Kafka creates its internal topics for the first clients, so these cannot choose coordinators.
@@ -285,10 +277,16 @@ async fn find_victim(testbed: &AutoTestbed, victim: Victim) -> Option<Host> {
     }
 }
 
-async fn await_end_of_pauses(measurement: &Measurement, began: Instant) -> Pauses {
+async fn await_end_of_pauses(
+    measurement: &Measurement,
+    began: Instant,
+    is_awaited: impl Fn(Activity) -> bool,
+) -> Pauses {
     until("the end of the pauses", async || {
         let pauses = measurement.pauses();
-        let have_ended = pauses.values().all(|pause| pause.ended().is_some());
+        let have_ended = pauses
+            .iter()
+            .all(|(activity, pause)| !is_awaited(*activity) || pause.ended().is_some());
         (have_ended || began.elapsed() >= LOST_FOR_MAX).then_some(pauses)
     })
     .await

@@ -35,8 +35,12 @@ pub const BROKER: &[(&str, u32)] = &[
 /// For producers and consumers in Java.
 pub const JAVA: &[(&str, u32)] = &[("request.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
 
-/// For producers and consumers that are built on librdkafka.
+/// For consumers and producers without transactions that are built on librdkafka.
 pub const LIBRDKAFKA: &[(&str, u32)] = &[("socket.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
+
+/// For transactional producers of librdkafka. They keep the default of `socket.timeout.ms`, because
+/// a write that they repeat early can end in a fatal error ("sequence desynchronization").
+pub const LIBRDKAFKA_TRANSACTIONAL: &[(&str, u32)] = &[(CONNECTION_SETUP, 2000)];
 
 /// A recommended timeout, compared with the values that the brokers have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -501,17 +501,21 @@ mod tests {
             request.timeout.ms=3000
             socket.connection.setup.timeout.ms=2000
 
-            # Producers and consumers: librdkafka
+            # Consumers, and producers without transactions: librdkafka
             socket.timeout.ms=3000
             socket.connection.setup.timeout.ms=2000
 
+            # Transactional producers: librdkafka
+            socket.connection.setup.timeout.ms=2000
+
               gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With
-                        these settings and Kafka alone, they paused for about 10 s. Transactions can still wait
-                        30 s for their coordinator.
+                        these settings and Kafka alone, they paused for about 10 s.
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
-              risk    A transactional producer of librdkafka can get a fatal error when the host returns.
+              limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the
+                        lost host. Do not shorten socket.timeout.ms for transactional producers: that can cause
+                        a fatal error.
 
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.
@@ -543,17 +547,21 @@ mod tests {
             request.timeout.ms=3000
             socket.connection.setup.timeout.ms=2000
 
-            # Producers and consumers: librdkafka
+            # Consumers, and producers without transactions: librdkafka
             socket.timeout.ms=3000
             socket.connection.setup.timeout.ms=2000
 
+            # Transactional producers: librdkafka
+            socket.connection.setup.timeout.ms=2000
+
               gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With
-                        these settings and Kafka alone, they paused for about 10 s. Transactions can still wait
-                        30 s for their coordinator.
+                        these settings and Kafka alone, they paused for about 10 s.
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
-              risk    A transactional producer of librdkafka can get a fatal error when the host returns.
+              limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the
+                        lost host. Do not shorten socket.timeout.ms for transactional producers: that can cause
+                        a fatal error.
 
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.
@@ -571,17 +579,21 @@ mod tests {
             request.timeout.ms=3000
             socket.connection.setup.timeout.ms=2000
 
-            # Producers and consumers: librdkafka
+            # Consumers, and producers without transactions: librdkafka
             socket.timeout.ms=3000
             socket.connection.setup.timeout.ms=2000
 
+            # Transactional producers: librdkafka
+            socket.connection.setup.timeout.ms=2000
+
               gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With
-                        these settings and Kafka alone, they paused for about 10 s. Transactions can still wait
-                        30 s for their coordinator.
+                        these settings and Kafka alone, they paused for about 10 s.
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
-              risk    A transactional producer of librdkafka can get a fatal error when the host returns.
+              limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the
+                        lost host. Do not shorten socket.timeout.ms for transactional producers: that can cause
+                        a fatal error.
 
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.

@@ -5,22 +5,24 @@ use crate::render::Style;
 use crate::render::change::plan::labelled;
 use crate::render::formatting::{join_and, wrap};
 use crate::{Text, text};
-use tanist_model::kafka::timeouts::{BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA};
+use tanist_model::kafka::timeouts::{
+    BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA, LIBRDKAFKA_TRANSACTIONAL,
+};
 
 const INTRODUCTION: &str = "A host that loses its power or network closes no connection. New \
     leaders then do not help running applications until their own timeouts end. Tanist cannot see \
     the settings of clients. Details: docs/guides/lost-host.md";
 
 const CLIENTS_GAIN: &str = "In trials with librdkafka and mode auto, writes paused for about 5 s \
-    instead of 61 s. With these settings and Kafka alone, they paused for about 10 s. \
-    Transactions can still wait 30 s for their coordinator.";
+    instead of 61 s. With these settings and Kafka alone, they paused for about 10 s.";
 
 const CLIENTS_PRICE: &str = "Clients repeat more requests on a slow cluster. Producers then write \
     duplicates unless enable.idempotence=true, which is not the default in librdkafka. Consumers \
     must not wait more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).";
 
-const CLIENTS_RISK: &str =
-    "A transactional producer of librdkafka can get a fatal error when the host returns.";
+const TRANSACTIONS_LIMIT: &str = "Transactions can still wait 30 s for their coordinator, and in \
+    librdkafka 60 s for the lost host. Do not shorten socket.timeout.ms for transactional \
+    producers: that can cause a fatal error.";
 
 const LOST_CONTROLLER: &str = "If the host had the active controller, brokers with default \
     timeouts forward Tanist's requests to it for 30 s. Tanist is then no faster than Kafka alone.";
@@ -41,8 +43,18 @@ const BACKOFF_PRICE: &str = "With the shorter backoff, followers repeat a failin
 /// Returns the recommended timeouts as lines to paste, with their gain and their price.
 pub fn timeout_advice(brokers: &[BrokerTimeout], style: Style) -> Text {
     let mut text = wrap(INTRODUCTION, style);
-    for (library, settings) in [("Java", JAVA), ("librdkafka", LIBRDKAFKA)] {
-        text.push(&format!("\n# Producers and consumers: {library}\n"));
+    for (clients, settings) in [
+        ("Producers and consumers: Java", JAVA),
+        (
+            "Consumers, and producers without transactions: librdkafka",
+            LIBRDKAFKA,
+        ),
+        (
+            "Transactional producers: librdkafka",
+            LIBRDKAFKA_TRANSACTIONAL,
+        ),
+    ] {
+        text.push(&format!("\n# {clients}\n"));
         for (name, ms) in settings {
             text.push(&format!("{name}={ms}\n"));
         }
@@ -51,7 +63,7 @@ pub fn timeout_advice(brokers: &[BrokerTimeout], style: Style) -> Text {
     let rows = vec![
         ("gain", CLIENTS_GAIN.into()),
         ("price", CLIENTS_PRICE.into()),
-        ("risk", CLIENTS_RISK.into()),
+        ("limit", TRANSACTIONS_LIMIT.into()),
     ];
     text!(
         "{}\n{}\n{}",

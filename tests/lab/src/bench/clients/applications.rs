@@ -48,6 +48,7 @@ impl Applications {
         options.transactions = run.fault.loses_host();
         let mut java_settings: &[(&str, u32)] = &[];
         if run.row.has_recommended_timeouts() {
+            // The transactional producers leave out `socket.timeout.ms`, as Tanist recommends.
             options = options.with(timeouts::LIBRDKAFKA);
             java_settings = timeouts::JAVA;
         }
@@ -122,6 +123,16 @@ impl Applications {
     pub(super) fn pauses(&self) -> Result<Pauses, LabError> {
         let java = self.java.stats(self.since_wall_ms)?;
         let mut measured = self.librdkafka.pauses();
+        for (activity, pause) in &measured {
+            if let Some(error) = &pause.fatal
+                && self.run.row.has_recommended_timeouts()
+            {
+                return Err(LabError::Usage(format!(
+                    "{activity} have had a fatal error with the recommended timeouts: {error}"
+                )));
+            }
+        }
+
         if !self.run.fault.loses_host() {
             measured.remove(&Activity::Reads);
         }
