@@ -211,7 +211,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "S21",
         "no election deletes more acks=1 records than the limit, unless Kafka would delete them \
-         too, a person has seen their number, or a trial has failed",
+         too, or a person has seen their number",
     ),
     (
         "L1",

@@ -20,7 +20,7 @@ use tanist_failover::timing::{COPIED_WITHIN, TRIAL_TIMEOUT};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::broker_record::Phase;
+use tanist_model::failover::broker_record::BrokerRecord;
 use tanist_model::failover::decision::Decision;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::{COMMIT_TIME_MAX, ProbeRequest};
@@ -614,7 +614,8 @@ impl PlanExecution {
         self.mark_verified();
         self.retract_refused(missing);
 
-        if let Some(Phase::OnTrial(_) | Phase::TrialFailed(_)) = self.recovery_phase(context) {
+        let record = self.recovering_broker(context);
+        if record.is_some_and(|record| record.is_on_trial() || record.repair.has_failed_trial) {
             if !self.step_outcomes.iter().any(has_moved_partitions) {
                 return Some(self.give_way());
             }
@@ -680,14 +681,14 @@ impl PlanExecution {
         }
     }
 
-    /// Returns the phase of the broker that gets its leadership back through this plan.
-    fn recovery_phase<'a>(&self, context: &StepContext<'a>) -> Option<&'a Phase> {
+    /// Returns the record of the broker that gets its leadership back through this plan.
+    fn recovering_broker<'a>(&self, context: &StepContext<'a>) -> Option<&'a BrokerRecord> {
         if !returns_leadership(&self.plan.origin) {
             return None;
         }
 
         let broker = context.state.broker_of(self.incident)?;
-        context.state.brokers.get(&broker)?.phase()
+        context.state.brokers.get(&broker)
     }
 
     /// Continues only if the broker has passed its trial. If the plan has to end before, the trial
@@ -697,23 +698,20 @@ impl PlanExecution {
         context: &StepContext<'_>,
         since: Timestamp,
     ) -> Option<Body> {
-        match self.recovery_phase(context) {
-            Some(Phase::OnTrial(_)) => {
-                let is_overdue = context.now.at.since(since) >= TRIAL_TIMEOUT + VERIFY_TIMEOUT;
-                if self.delays_a_failover || is_overdue {
-                    Some(self.give_way())
-                } else {
-                    None
-                }
-            }
-            Some(Phase::TrialFailed(trial)) => {
-                let first_step = self.plan.steps.first()?.number;
-                let partitions: PartitionSet = [trial.partition].into_iter().collect();
-                self.retract(first_step, &partitions, StepRefusal::NotCopied);
-                Some(self.finish(None))
-            }
-            _ => Some(self.continue_or_finish()),
+        let record = self.recovering_broker(context);
+        if record.is_some_and(BrokerRecord::is_on_trial) {
+            let is_overdue = context.now.at.since(since) >= TRIAL_TIMEOUT + VERIFY_TIMEOUT;
+            return (self.delays_a_failover || is_overdue).then(|| self.give_way());
         }
+
+        if record.is_some_and(|record| record.repair.has_failed_trial) {
+            let trial = self.plan.steps.first()?;
+            let partitions = trial.action.moves().first()?.partitions.clone();
+            self.retract(trial.number, &partitions, StepRefusal::NotCopied);
+            return Some(self.finish(None));
+        }
+
+        Some(self.continue_or_finish())
     }
 
     /// Ends the plan without its remaining steps. A later plan takes them up.

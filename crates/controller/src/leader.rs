@@ -19,7 +19,7 @@ use super::failover::memory::IncidentMemories;
 use super::failover::open_requests::{OpenRequests, add_answers};
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::request_due_reviews;
-use super::failover::trial::{record_transitions, take_back_awaits_metadata};
+use super::failover::trial::record_transitions;
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::missing_records;
 use super::planning::{NewPlan, RequestSender, own_request};
@@ -672,8 +672,8 @@ impl Leader {
         };
 
         // This order chooses the next plan, because only the first intent of a round is recorded
-        // (`records.rs`): failovers, cancels of removals, failed trials, failbacks, and then
-        // requested changes. All of them wait for the same metadata.
+        // (`records.rs`): failovers, cancels of removals, failbacks, and then requested changes.
+        // All of them wait for the same metadata.
         let mut has_waiting_failover = false;
         for evaluated in &findings {
             let awaits_neighbour = evaluated.planned.plan().is_some()
@@ -692,10 +692,6 @@ impl Leader {
 
         self.open_requests.watch(&mut round);
         record_transitions(&mut round, &found);
-        if take_back_awaits_metadata(&round) {
-            // A whole round would cost more acks=1 records, so decide again at the next tick.
-            self.decision_due_at = round.step.now.at;
-        }
         fail_back(&mut round, &found);
         if let Some((sender, request)) =
             advance_changes(&mut round, &mut self.lost_replicas, &found)

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 
 use super::summary::summarize;
 use tanist_failover::evaluate::{PlanningResult, apply_guard, evaluate_broker};
-use tanist_failover::plan::{plan_digest, plan_failback, plan_leader_moves, plan_undo};
+use tanist_failover::plan::{plan_digest, plan_failback, plan_undo};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::dry_run::{
@@ -318,9 +318,6 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Plan
         // The snapshot does not say which replicas a reassignment removes. Only the guard decides
         // again.
         Origin::UnwantedRemoval { .. } => Ok(recorded.clone()),
-        Origin::FailedTrial { .. } => {
-            plan_leader_moves(recorded.origin.clone(), &recorded.undo, snapshot, policy)
-        }
         Origin::Failback { broker, incident } => {
             plan_failback(*broker, *incident, &recorded.undo, snapshot, policy)
         }

@@ -212,8 +212,6 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
     match plan.origin {
         // People approve a change as a whole, before its first step.
         Origin::Change { .. } => return 0,
-        // It only takes back an approved failback that has stopped writes.
-        Origin::FailedTrial { .. } => return 0,
         // It only keeps replicas, which Kafka would delete before a person could answer.
         Origin::UnwantedRemoval { .. } => return 0,
         _ => {}
@@ -319,7 +317,6 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
         }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Undo { .. }
-        | Origin::FailedTrial { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => false,
@@ -555,8 +552,8 @@ fn check_origin(
         }
         // Only hold what is impossible or harmful, because the operator sees the cluster.
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {}
-        // These end harm that an earlier plan has caused.
-        Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {}
+        // It ends harm that an earlier plan has caused.
+        Origin::UnwantedRemoval { .. } => {}
     }
 }
 

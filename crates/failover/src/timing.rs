@@ -41,9 +41,6 @@ pub const STOPPED_AFTER: Duration = COPIED_WITHIN.saturating_mul(3);
 /// How long the followers of a broker on trial may take to copy a record from it.
 pub const TRIAL_TIMEOUT: Duration = COPIED_WITHIN.saturating_mul(5);
 
-/// How much of that time is left when clients end a pause. The followers know their leader by then.
-pub const TRIAL_AFTER_PAUSE: Duration = COPIED_WITHIN.saturating_mul(2);
-
 /// How long followers may need to find a few new leaders. They wait after each refused request.
 pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
 
@@ -68,8 +65,7 @@ pub const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 
 const _: () = {
     assert!(
-        TRIAL_TIMEOUT.as_millis() < SETTLES_WITHIN.as_millis()
-            && TRIAL_AFTER_PAUSE.as_millis() < STOPPED_AFTER.as_millis(),
+        TRIAL_TIMEOUT.as_millis() < SETTLES_WITHIN.as_millis(),
         "a trial ends before its partition can cause a finding"
     );
 

@@ -592,11 +592,6 @@ impl Readings {
             .flat_map(|(leader, writes)| writes.uncopied(*leader))
     }
 
-    /// Returns whether a partition had records after its high watermark when it was read last.
-    pub fn has_uncopied_records(&self, id: &PartitionId) -> bool {
-        self.uncopied_records().any(|uncopied| uncopied.id == *id)
-    }
-
     /// Returns the last log end of a replica, and when it was requested.
     pub fn log_end(&self, id: &PartitionId, broker: BrokerId) -> Option<(LogEnd, Timestamp)> {
         self.log_ends.get(&broker)?.get(id)

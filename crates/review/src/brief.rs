@@ -12,8 +12,7 @@ use super::rules::plan_rule_check;
 use crate::facts_for_llm::candidates::about_candidates;
 use crate::facts_for_llm::effects::{about_side_effects, cost_of_waiting, isr_afterwards};
 use crate::facts_for_llm::evidence::{
-    about_failed_trial, about_failure, about_other_brokers, about_recovery, diagnosis, last_day,
-    metadata_log, probes,
+    about_failure, about_other_brokers, about_recovery, diagnosis, last_day, metadata_log, probes,
 };
 use crate::facts_for_llm::lists::{BROKERS_NAMED_MAX, broker_list};
 use tanist_failover::policy::Policy;
@@ -127,9 +126,9 @@ fn subjects(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
         Origin::Finding { broker, .. }
         | Origin::Failback { broker, .. }
         | Origin::Isolation { broker, .. } => Some(broker),
-        Origin::Undo { incident, .. }
-        | Origin::FailedTrial { incident }
-        | Origin::UnwantedRemoval { incident } => snapshot.broker_of(incident),
+        Origin::Undo { incident, .. } | Origin::UnwantedRemoval { incident } => {
+            snapshot.broker_of(incident)
+        }
         Origin::Change { .. } => None,
     };
     plan.also_failed.keys().copied().chain(first).collect()
@@ -153,9 +152,6 @@ fn reasons(
     for broker in subjects(plan, snapshot).into_iter().take(BROKERS_NAMED_MAX) {
         match &plan.origin {
             _ if finding.is_some_and(|finding| finding.broker == broker) => {}
-            Origin::FailedTrial { .. } => {
-                statements.extend(about_failed_trial(broker, snapshot));
-            }
             Origin::Failback { .. } | Origin::Undo { .. } => {
                 statements.extend(about_recovery(broker, plan, snapshot, policy));
             }

@@ -29,7 +29,6 @@ pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
         Origin::Finding { .. } => Some(CheckedPlan::Failover),
         Origin::Failback { .. } => Some(CheckedPlan::Restore),
         Origin::Undo { .. }
-        | Origin::FailedTrial { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => None,

@@ -12,7 +12,6 @@ use tanist_model::audit::record::{Body, Record, Resolution};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::LogTime;
-use tanist_model::failover::broker_record::Transition;
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
@@ -132,10 +131,6 @@ impl Checks {
             Body::MaintenanceEnded { brokers, .. } => self
                 .maintenance
                 .retain(|broker, _| !brokers.contains(broker)),
-            Body::BrokerChanged {
-                transition: Transition::Cleared(_),
-                ..
-            } => self.allow_failback_after_proof(record.incident),
             Body::IncidentClosed { resolution } => {
                 if *resolution == Resolution::FailedBack {
                     let broker = record
@@ -271,7 +266,7 @@ impl Checks {
         let gives_back = match &plan.origin {
             Origin::Failback { .. } | Origin::Undo { .. } => true,
             // The original order is still to be restored.
-            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
+            Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
         for (id, step) in done_partitions(outcome, &plan) {

@@ -256,7 +256,6 @@ impl Checks {
         let needs_no_approval = matches!(
             plan.origin,
             Origin::Undo { .. }
-                | Origin::FailedTrial { .. }
                 | Origin::UnwantedRemoval { .. }
                 | Origin::Isolation { .. }
                 | Origin::Change { .. }
@@ -311,10 +310,7 @@ impl Checks {
                     && not_given(review::ReviewVerdict::Approve)
             }
             Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => {
-                let takes_back_own_step = matches!(
-                    &plan.origin,
-                    Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. }
-                );
+                let takes_back_own_step = matches!(&plan.origin, Origin::UnwantedRemoval { .. });
                 plan.risk > Risk::Reversible && !takes_back_own_step
             }
             Some(ReviewOutcome::Proceed(_)) | None => false,

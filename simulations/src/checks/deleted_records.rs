@@ -91,7 +91,6 @@ impl Checks {
         let truth = scene.kafka.truth();
         let permit = sent.permit;
         let has_no_limit = match permit.plan.origin {
-            Origin::FailedTrial { .. } => true,
             Origin::Change { change, .. } => {
                 self.deleted_records.accepted_changes.contains(&change)
             }

@@ -172,7 +172,7 @@ fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<Par
     let can_wait = match &sent.permit.plan.origin {
         Origin::Finding { .. } => false,
         Origin::Undo { .. } => true,
-        Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
+        Origin::UnwantedRemoval { .. } => false,
         Origin::Isolation { .. } => false,
         Origin::Failback { .. } => true,
         Origin::Change { .. } => !sent

@@ -35,7 +35,6 @@ const FAILBACKS_MAX: u32 = 1;
 pub(super) struct MoveCounts {
     away: u32,
     back: u32,
-    was_taken_back: bool,
 }
 
 fn fault_count(scene: Scene<'_>, broker: BrokerId) -> u32 {
@@ -416,17 +415,6 @@ impl Checks {
         Ok(())
     }
 
-    /// Lets the partition of a failed trial return once more, because a proof has cleared its
-    /// broker.
-    pub(super) fn allow_failback_after_proof(&mut self, cleared: Option<IncidentId>) {
-        for ((incident, _), moved) in &mut self.move_counts {
-            if Some(*incident) == cleared && moved.was_taken_back {
-                moved.was_taken_back = false;
-                moved.back = moved.back.saturating_sub(1);
-            }
-        }
-    }
-
     pub(super) fn count_move(
         &mut self,
         scene: Scene<'_>,
@@ -440,10 +428,8 @@ impl Checks {
         let (count, most) = match plan.origin {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
-            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {
-                moved.was_taken_back = true;
-                return Ok(());
-            }
+            // It moves no leader.
+            Origin::UnwantedRemoval { .. } => return Ok(()),
             // Operators may undo and change as often as they like.
             Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return Ok(()),
         };

@@ -63,7 +63,7 @@ impl Checks {
         let returns_leadership = match &plan.origin {
             Origin::Failback { .. } => true,
             Origin::Undo { .. } => true,
-            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
+            Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
 

@@ -5,12 +5,9 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::TopicPartition;
-use tanist_lab::client::RawProducer;
 use tanist_lab::trio::TrioOptions;
-use tanist_lab::{Acks, Cluster, Fault, Listener, TopicPlan};
+use tanist_lab::{Acks, Cluster, Fault, TopicPlan};
 use tanist_model::audit::record::Body;
-use tanist_model::failover::broker_record::Transition;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::operator::notification::Notification;
 
@@ -109,10 +106,14 @@ async fn is_handled(testbed: &AutoTestbed, loaded: &LoadedTopic, at: Instant) {
         .await;
 }
 
-/// Checks that Tanist takes its failback back while the followers are still cut off. These trios
-/// try it after a second. Then heals the fault, and returns the leadership as the ticket says.
-async fn fails_back_only_when_healed(testbed: &AutoTestbed, fault: &Fault) {
+/// Checks that the broker fails its trial while the followers are still cut off, and loses that
+/// partition in another failover. These trios begin the trial after a second. Then heals the fault,
+/// and returns the leadership as the ticket says.
+async fn fails_back_only_when_healed(testbed: &AutoTestbed, loaded: &LoadedTopic, fault: &Fault) {
     await_failed_trial(testbed).await;
+    let took = testbed.serves(loaded, Acks::All, clock::now()).await;
+    assert!(took < BEFORE_KAFKA, "{took:?}");
+
     testbed.cluster.heal(fault).unwrap();
     testbed.undo_all().await;
 }
@@ -142,50 +143,8 @@ pub(crate) async fn leader_without_followers_is_replaced(testbed: &AutoTestbed) 
     let loaded = spread_load(testbed, "cut-off").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
     is_handled(testbed, &loaded, at).await;
-    fails_back_only_when_healed(testbed, &fault).await;
+    fails_back_only_when_healed(testbed, &loaded, &fault).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
-    end(testbed, loaded).await;
-}
-
-/// The producers with acks=1 write only to the victim, so Tanist first sees them in its trial.
-pub(crate) async fn failed_trial_ends_early_and_reports_its_loss(testbed: &AutoTestbed) {
-    let loaded = testbed.load_topic("acks-one").await;
-    let address = testbed.cluster.bootstrap(Listener::Clients)[0];
-    let (kill, at) = inject(testbed, "kill b1");
-    is_handled(testbed, &loaded, at).await;
-
-    let mut producers = tokio::task::JoinSet::new();
-    for number in 0..PARTITIONS {
-        let partition = TopicPartition::new("acks-one", number);
-        producers.spawn(RawProducer::LIGHT.run(address, partition));
-    }
-    let (cut, _) = inject(testbed, "replication-freeze b1");
-    testbed.cluster.heal(&kill).unwrap();
-
-    let reports_loss = |alert: &Notification| {
-        alert
-            .details
-            .iter()
-            .any(|line| line.contains("deleted at least"))
-    };
-    let status = testbed
-        .await_status("the ticket about the loss", |status| {
-            status.alerts.iter().any(reports_loss)
-        })
-        .await;
-    println!("{:?}", status.alerts);
-    let records = testbed.records(1, &loaded).await;
-    assert!(records.iter().any(|entry| matches!(
-        entry.record.body,
-        Body::BrokerChanged {
-            transition: Transition::TrialFailedWithAcksOne,
-            ..
-        }
-    )));
-
-    // The same producers do not end the trial of a broker that works.
-    fails_back_only_when_healed(testbed, &cut).await;
-    drop(producers);
     end(testbed, loaded).await;
 }
 
@@ -237,7 +196,7 @@ pub(crate) async fn without_other_traffic_a_person_decides(testbed: &AutoTestbed
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
     approve(testbed).await;
     is_handled(testbed, &loaded, at).await;
-    fails_back_only_when_healed(testbed, &fault).await;
+    fails_back_only_when_healed(testbed, &loaded, &fault).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
     end(testbed, loaded).await;
 }

@@ -171,6 +171,42 @@ pub(crate) async fn failback_waits_until_the_broker_has_caught_up(testbed: &Auto
     testbed.end(loaded).await;
 }
 
+/// As on an overloaded machine, the followers of the returned b1 begin to fetch 2.5 s late.
+pub(crate) async fn trial_with_late_followers_keeps_its_partition(testbed: &AutoTestbed) {
+    let [one, other] = BatchLoad::FOLLOWERS;
+    let beside = TopicPlan::led_by("beside-trial", one, 1, &[other]);
+    let loaded = testbed.load_topic_as_planned(beside).await;
+    let producer = start_acks_one(testbed, "trial", &[one, other]).await;
+
+    let (kill, _) = inject(testbed, "kill b1");
+    let substitute = await_other_leader(testbed, "trial", VICTIM).await;
+    let (freeze, _) = inject(testbed, "replication-freeze b1");
+    testbed.cluster.heal(&kill).unwrap();
+    assert_eq!(
+        await_other_leader(testbed, "trial", substitute).await,
+        VICTIM
+    );
+
+    // The crash and the election may have lost earlier records.
+    let first_record = producer.acknowledged_min();
+    until("records that only b1 has", async || {
+        (producer.acknowledged_min() >= first_record + LAG_RECORDS).then_some(())
+    })
+    .await;
+    testbed.cluster.heal(&freeze).unwrap();
+    testbed.await_calm().await;
+
+    let records = testbed.records(1, &loaded).await;
+    let moves_away = intents(&records)
+        .iter()
+        .flat_map(|intent| intent.plan.elections())
+        .filter(|moved| moved.leader == Some(VICTIM))
+        .count();
+    assert_eq!(moves_away, 1, "only the crash moves the partition away");
+    assert!(lost_since(testbed, "trial", producer, first_record).await < LAG_RECORDS / 5);
+    testbed.end(loaded).await;
+}
+
 async fn await_held_failback(
     testbed: &AutoTestbed,
     loaded: &LoadedTopic,

@@ -68,7 +68,6 @@ const THREE_BROKERS: Group = Group {
     cases: &[
         case!(gray::follower_that_does_not_copy_leaves_the_isrs),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
-        case!(gray::failed_trial_ends_early_and_reports_its_loss),
         case!(faults::killed_leader_is_replaced_until_it_returns),
         case!(faults::killed_leader_is_replaced_by_slow_brokers),
         case!(faults::frozen_leader_is_replaced_until_it_returns),
@@ -116,6 +115,7 @@ const LAG: Group = Group {
         case!(lag::manual_failover_avoids_the_lagging_follower),
         case!(lag::person_who_insists_is_told_the_loss),
         case!(lag::failback_waits_until_the_broker_has_caught_up),
+        case!(lag::trial_with_late_followers_keeps_its_partition),
     ],
     ..THREE_BROKERS
 };

@@ -250,7 +250,7 @@ fn failed_broker<'a>(
     // text of its own.
     let record = state.brokers.get(&broker);
     let has_only_failed_trial =
-        !cause.is_gray() && record.is_some_and(|record| record.failed_trial().is_some());
+        !cause.is_gray() && record.is_some_and(|record| record.repair.has_failed_trial);
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
     let still_lags = is_still_slow_follower(broker, snapshot);
@@ -294,7 +294,6 @@ fn failed_broker<'a>(
         },
         recovery,
         isolation: record.and_then(|record| record.isolation),
-        trial_loss: record.and_then(|record| record.failed_trial()?.loss.as_ref()),
         unreplicated_records,
         full_disk: match kind {
             FindingKind::BrokerCrashed
@@ -585,7 +584,9 @@ fn response<'a>(
         return Response::DoesNotAct(why);
     }
 
-    if record.is_some_and(|record| record.failed_trial().is_some()) {
+    // While the broker has a new failure, people need to read what Tanist does about that.
+    let has_finding = situation.health.of(broker).finding.is_some();
+    if !has_finding && record.is_some_and(|record| record.repair.has_failed_trial) {
         return Response::FailbackFailed;
     }
 

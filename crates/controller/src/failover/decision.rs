@@ -665,9 +665,8 @@ fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
         Origin::Finding { broker, .. } => (broker, ATTEMPTS_MAX),
         // A failback has its own attempts.
         Origin::Failback { broker, .. } => (broker, 2 * ATTEMPTS_MAX),
-        // Tanist never gives up taking back a trial, or cancelling a removal.
+        // Tanist never gives up cancelling a removal.
         Origin::Undo { .. }
-        | Origin::FailedTrial { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => return false,

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::records::IncidentRef;
 use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
-use tanist_failover::policy::Mode;
 use tanist_model::audit::record::Resolution;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
@@ -61,18 +60,13 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         return;
     };
 
-    let is_next_trial_due = policy.mode == Mode::Auto
-        && record
-            .next_trial_at(policy.act.failback_after)
-            .is_some_and(|at| snapshot.taken_at >= at);
     match outage.phase {
         Phase::Confirmed | Phase::Recovering => {}
-        Phase::TrialFailed(_) if is_next_trial_due => {}
-        Phase::TrialFailed(_) => {
-            return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
-        }
         // `trial.rs` records the next phase.
         Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_) => return,
+    }
+    if record.repair.has_failed_trial {
+        return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
     }
 
     // An open request can last for 30 minutes, and the outage cannot end before it does. A plan

@@ -7,7 +7,7 @@ use crate::state::is_attempt;
 use tanist_change_planner::ThrottleWatch;
 use tanist_failover::timing::PERSISTENT_AFTER;
 use tanist_model::audit::record::Body;
-use tanist_model::basics::ids::{BrokerId, IncidentId, Offset};
+use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::Inaction;
@@ -57,8 +57,6 @@ pub(crate) struct IncidentMemory {
     pub(super) would_act_at: Option<Timestamp>,
     /// Since when this leader has seen the broker lead the partition of its trial.
     pub(super) trial_watched_since: Option<Timestamp>,
-    /// A log end of that broker that no follower has reached yet, and when it was read.
-    pub(super) trial_uncopied: Option<(Offset, Timestamp)>,
     /// When it next reads the log ends of that partition. Each answer can cause a decision round.
     pub(super) trial_probe_due_at: Timestamp,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the
@@ -144,10 +142,7 @@ impl IncidentMemory {
         let is_failback = matches!(origin, Origin::Failback { .. });
         let must_complete = matches!(
             origin,
-            Origin::Change { .. }
-                | Origin::Undo { .. }
-                | Origin::FailedTrial { .. }
-                | Origin::UnwantedRemoval { .. }
+            Origin::Change { .. } | Origin::Undo { .. } | Origin::UnwantedRemoval { .. }
         );
         let has_progressed =
             !outcome.changed_nothing() && (outcome.status == OutcomeStatus::Done || !must_complete);

@@ -375,8 +375,8 @@ impl<'b> RequestContext<'_, 'b> {
             }
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
-            // These never wait for an approval.
-            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => return None,
+            // It never waits for an approval.
+            Origin::UnwantedRemoval { .. } => return None,
         };
 
         plan.ok()

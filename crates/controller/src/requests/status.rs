@@ -286,12 +286,7 @@ fn failback_view(
 
     let policy = &context.options.policy;
     let stable_time = policy.act.failback_after;
-    let mut remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
-    if let Some(record) = context.state.brokers.get(&broker)
-        && let Some(next_trial_at) = record.next_trial_at(stable_time)
-    {
-        remaining = remaining.max(next_trial_at.since(snapshot.taken_at));
-    }
+    let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
 
     let delay = if context.state.will_plan_trial(broker, policy) {
         Some(FailbackDelay::NeedsTrial)

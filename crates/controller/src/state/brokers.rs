@@ -157,11 +157,9 @@ impl State {
             return false;
         }
 
-        if record.failed_trial().is_some() {
-            policy.mode == Mode::Auto && record.next_trial_at(policy.act.failback_after).is_some()
-        } else {
-            policy.mode != Mode::Observe && !record.suspicions.is_empty()
-        }
+        policy.mode != Mode::Observe
+            && !record.suspicions.is_empty()
+            && !record.repair.has_failed_trial
     }
 
     /// Returns whether the failback of a broker includes a partition without a leader.
@@ -268,12 +266,10 @@ impl State {
             Transition::Cleared(_) => true,
             Transition::Recovered => record.isolation.is_some(),
             // A round records a new failure or its plan before the result of the trial.
-            Transition::TrialAbandoned
-            | Transition::TrialFailed
-            | Transition::TrialFailedWithAcksOne => match outage.phase {
+            Transition::TrialAbandoned | Transition::TrialFailed => match outage.phase {
                 Phase::Confirmed => outage.failed_at == at,
                 Phase::Evacuated | Phase::Isolated => self.has_intent(outage.incident),
-                Phase::Recovering | Phase::OnTrial(_) | Phase::TrialFailed(_) => false,
+                Phase::Recovering | Phase::OnTrial(_) => false,
             },
         }
     }
@@ -290,17 +286,14 @@ impl State {
 
         match transition {
             Transition::Recovered => record.isolation = None,
-            Transition::TrialFailed if record.suspicions.is_empty() => {
+            Transition::TrialFailed => {
+                record.repair.has_failed_trial = true;
                 record.suspicions.insert(Suspicion::FollowersCutOff, at);
             }
-            Transition::TrialFailedWithAcksOne => {
-                record
-                    .suspicions
-                    .insert(Suspicion::FollowersCutOffWithAcksOne, at);
-            }
-            Transition::TrialFailed | Transition::TrialAbandoned => {}
+            Transition::TrialAbandoned => {}
             Transition::Cleared(_) => {
                 record.suspicions.clear();
+                record.repair.has_failed_trial = false;
                 if let Some(outage) = &mut record.outage {
                     outage.gap_left_to_person = None;
                 }
@@ -308,12 +301,8 @@ impl State {
         }
 
         if let Some(outage) = &mut record.outage
-            && let Some(mut next) = phase_after(&outage.phase, transition)
+            && let Some(next) = phase_after(&outage.phase, transition)
         {
-            if let Phase::TrialFailed(trial) = &mut next {
-                trial.failed_at = Some(at);
-                outage.failed_trials = outage.failed_trials.saturating_add(1);
-            }
             outage.phase = next;
         }
     }
@@ -531,12 +520,9 @@ impl State {
                 until: cool_down_until,
             });
             self.remember_original_orders(broker, &plan.undo);
-        } else if let Origin::FailedTrial { .. } = plan.origin {
-            // If a change has given the partition other replicas since the trial began, its order
-            // from before the failover is forgotten. The failback then restores the present one.
-            self.remember_original_orders(broker, &orders_before(plan));
         } else if let Some(trial) = trial_of(plan, broker, snapshot) {
             outage.phase = Phase::OnTrial(trial);
+            record.repair.has_failed_trial = false;
         }
     }
 
@@ -601,22 +587,9 @@ impl State {
             .filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
         record.open_requests.extend(own_requests.cloned());
 
-        if let Phase::TrialFailed(trial) = &mut outage.phase
-            && !returns_leadership(&plan.origin)
-            && plan.partitions_in_undo().eq([trial.partition])
-        {
-            trial.is_taken_back |= outcome.changed_something();
-            // An election without an answer may have deleted them too.
-            if !outcome.changed_nothing()
-                && let Some(loss) = outcome.loss(plan)
-            {
-                trial.loss = Some(loss.clone());
-            }
-        }
-
         // If the outcome is unknown, the original orders stay. The next failback finds out which
-        // are restored. They also stay while Tanist may still take back the partition of a trial.
-        let is_on_trial = matches!(outage.phase, Phase::OnTrial(_) | Phase::TrialFailed(_));
+        // are restored. They also stay until the broker has passed its trial.
+        let is_on_trial = record.is_on_trial() || record.repair.has_failed_trial;
         if returns_leadership(&plan.origin) && outcome.has_worked() && !is_on_trial {
             for step in &outcome.steps {
                 if let StepStatus::Done { applied, .. } = &step.status {
@@ -695,29 +668,14 @@ fn note_moves_away(
     outage.moved_away = outage.moved_away.iter().chain(taken).collect();
 }
 
-/// Returns the replicas and the leaders that a plan's partitions have before it runs.
-fn orders_before(plan: &Plan) -> Vec<OriginalAssignment> {
-    let moves = plan.steps.iter().flat_map(|step| step.action.moves());
-    moves
-        .map(|moved| OriginalAssignment {
-            partitions: moved.partitions.clone(),
-            replicas: moved.old_replicas.clone(),
-            leader: moved.leader,
-        })
-        .collect()
-}
-
 /// Returns `None` if the transition does not lead out of this phase.
 fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
     match (phase, transition) {
-        (Phase::OnTrial(trial), Transition::TrialFailed | Transition::TrialFailedWithAcksOne) => {
-            Some(Phase::TrialFailed(trial.clone()))
-        }
         (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
-        | (Phase::OnTrial(_), Transition::TrialAbandoned)
-        | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
-            Some(Phase::Recovering)
-        }
+        | (
+            Phase::OnTrial(_),
+            Transition::TrialAbandoned | Transition::TrialFailed | Transition::Cleared(_),
+        ) => Some(Phase::Recovering),
         _ => None,
     }
 }
@@ -783,7 +741,6 @@ pub(crate) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
         // A failback that restored something has not failed, even if it needs another plan.
         Origin::Failback { .. } => !outcome.changed_something(),
         Origin::Undo { .. }
-        | Origin::FailedTrial { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => false,
@@ -811,20 +768,9 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
     let needs_copy = snapshot.may_lead(broker).is_suspected()
         && write_rate(&partition, moved.leader, snapshot) >= rate_min;
 
-    // After a failover by Kafka, the leader is not the first replica.
-    let followers = moved
-        .old_replicas
-        .iter()
-        .copied()
-        .filter(|replica| Some(*replica) != moved.leader);
     Some(Trial {
         partition,
-        began_at: snapshot.taken_at,
-        replicas_before: moved.leader.into_iter().chain(followers).collect(),
         needs_copy,
-        failed_at: None,
-        is_taken_back: false,
-        loss: None,
     })
 }
 

@@ -96,9 +96,8 @@ fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
 }
 
 #[test]
-fn failback_is_taken_back_if_followers_do_not_copy() {
+fn failed_trial_keeps_its_partition_and_gets_a_ticket() {
     let mut world = failback_has_failed();
-    let others = [2, 3].map(BrokerId);
     let all = [1, 2, 3].map(BrokerId);
     let incident = world.first_incident();
     let sent = world
@@ -114,28 +113,10 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
         broker: VICTIM,
         incident,
     };
-    let take_back = Origin::FailedTrial { incident };
-    assert_eq!(origins, [failback, take_back], "there is one attempt");
+    assert_eq!(origins, [failback], "there is one attempt");
 
-    let moved = |origin: usize| {
-        world
-            .sent
-            .iter()
-            .rev()
-            .nth(1 - origin)
-            .unwrap()
-            .step
-            .action
-            .moves()[0]
-            .clone()
-    };
-
-    assert_eq!(
-        (moved(0).new_leader, moved(0).partitions.len()),
-        (VICTIM, 1)
-    );
-    assert!(others.contains(&moved(1).new_leader));
-    assert_eq!(moved(1).partitions, moved(0).partitions);
+    let moved = &world.sent.last().unwrap().step.action.moves()[0];
+    assert_eq!((moved.new_leader, moved.partitions.len()), (VICTIM, 1));
     assert_eq!(waits(&world).last(), Some(&"not copied"));
     let alert = &world.controller.state().alerts[&incident.to_string()];
     assert_eq!(
@@ -167,8 +148,7 @@ fn cut_off_leader_must_show_that_followers_copy() {
             .suspicions
             .extend(suspicion.map(|suspicion| (suspicion, at)));
 
-        // The trial first waits a minute for a record.
-        world.live(Duration::from_secs(90));
+        world.live(Duration::from_secs(30));
         (endings(&world), waits(&world).contains(&"not copied"))
     };
 

@@ -63,23 +63,10 @@ impl Sighting {
     ) -> Self {
         let now = context.now.at;
         let readings = context.observations.tracker.readings();
-        let mut waits_since: BTreeMap<_, _> = readings
+        let waits_since: BTreeMap<_, _> = readings
             .partitions_that_wait()
             .map(|waiting| (waiting.id, waiting.since))
             .collect();
-        for (broker, record) in &snapshot.constraints.brokers {
-            // A trial fails before the regular readings show its wait.
-            if let Some(trial) = record.failed_trial()
-                && let Some(partition) = snapshot.topology.partitions.get(&trial.partition)
-                && partition.leader == Some(*broker)
-                && !trial.is_taken_back
-            {
-                waits_since.insert(
-                    trial.partition,
-                    now.minus(snapshot.taken_at.since(trial.began_at)),
-                );
-            }
-        }
 
         // Only incidents count. Old metadata makes each controlled shutdown look like a crash.
         let mut brokers = Vec::new();

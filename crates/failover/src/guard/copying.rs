@@ -33,7 +33,6 @@ pub(super) fn objection(
             .find(|followers| !despite.contains(&followers.cause)),
         Origin::Finding { .. }
         | Origin::Undo { .. }
-        | Origin::FailedTrial { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. } => None,
     };
@@ -45,8 +44,7 @@ pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<
     match &plan.origin {
         Origin::Undo { .. } => blocking_followers(&plan.steps, plan, context).next(),
         Origin::Finding { .. } => blocking_old_leaders(plan, context),
-        Origin::FailedTrial { .. }
-        | Origin::UnwantedRemoval { .. }
+        Origin::UnwantedRemoval { .. }
         | Origin::Failback { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => None,

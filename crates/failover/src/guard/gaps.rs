@@ -186,7 +186,6 @@ impl PlanGaps {
         approved: Option<CopyObstacle>,
     ) -> Option<Objection> {
         let is_accepted = |cause| match &plan.origin {
-            Origin::FailedTrial { .. } => true,
             Origin::Change { despite, .. } => despite.contains(&cause),
             _ => approved == Some(cause),
         };

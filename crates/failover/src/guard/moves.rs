@@ -86,8 +86,6 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
                 matches!(candidate.result, CandidateResult::Ineligible(_))
                     || context.is_suspected(candidate.broker)
             }),
-        // The partition takes no writes under its present leader.
-        Origin::FailedTrial { .. } => true,
         Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
             let begins_with_trial = plan
                 .moves()

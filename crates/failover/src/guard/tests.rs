@@ -1023,24 +1023,15 @@ fn leader_that_alone_waits_for_a_follower_may_be_replaced() {
 }
 
 #[test]
-fn throttle_delays_an_undo_but_not_the_end_of_a_trial() {
+fn throttle_leaves_an_undo_to_a_person() {
     let (snapshot, policy) = throttled(3, true);
     let incident = IncidentId(5);
     let by = Person("ann".to_owned());
-    let ruling = |origin: Origin| {
-        let plan = plan_leader_moves(origin, &p0_to_b1(), &snapshot, &policy).unwrap();
-        guard(&plan, None, &snapshot, &policy)
-    };
+    let origin = Origin::Undo { incident, by };
+    let plan = plan_leader_moves(origin, &p0_to_b1(), &snapshot, &policy).unwrap();
 
-    assert!(
-        ruling(Origin::Undo { incident, by })
-            .blocking_followers()
-            .is_some()
-    );
-    assert_eq!(
-        ruling(Origin::FailedTrial { incident }),
-        GuardRuling::Allowed
-    );
+    let ruling = guard(&plan, None, &snapshot, &policy);
+    assert!(ruling.blocking_followers().is_some());
 }
 
 #[test]

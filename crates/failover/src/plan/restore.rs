@@ -71,7 +71,7 @@ pub(super) fn restore(
 
     let lacking = changes
         .iter()
-        .map(|change| (change.id, lag_of_new_leader(change, &origin, snapshot)));
+        .map(|change| (change.id, lag_of_new_leader(change, snapshot)));
     let records_at_risk = records_at_risk(lacking);
     let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
     Ok(Plan {
@@ -88,7 +88,8 @@ pub(super) fn restore(
 }
 
 /// Chooses the partition that a recovered broker leads first. It needs new records, but few: if the
-/// trial fails, those with acks=1 are deleted. `None` if all partitions are idle.
+/// broker is still broken, its next failover deletes those with acks=1.
+/// `None` if all partitions are idle.
 fn trial_partition(
     broker: BrokerId,
     changes: &[PartitionMove<'_>],
@@ -139,9 +140,7 @@ pub fn write_rate(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapsho
 fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
     match origin {
         Origin::Failback { broker, .. } => Some(*broker),
-        Origin::Undo { incident, .. } | Origin::FailedTrial { incident } => {
-            snapshot.broker_of(*incident)
-        }
+        Origin::Undo { incident, .. } => snapshot.broker_of(*incident),
         Origin::Finding { .. }
         | Origin::Isolation { .. }
         | Origin::UnwantedRemoval { .. }
@@ -150,24 +149,9 @@ fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
 }
 
 /// Returns `None` if the old leader has not been read.
-fn lag_of_new_leader(
-    change: &PartitionMove<'_>,
-    origin: &Origin,
-    snapshot: &Snapshot,
-) -> Option<u64> {
-    let leader = change.leader?;
-    if !matches!(origin, Origin::FailedTrial { .. }) {
-        return Some(
-            snapshot
-                .gap(&change.id, leader, change.new_leader)?
-                .lag_records,
-        );
-    }
-
-    // A trial reads all replicas together, and can end before a regular reading shows its gap.
-    let old_end = snapshot.log_ends.get(&change.id, leader)?;
-    let new_end = snapshot.log_ends.get(&change.id, change.new_leader)?;
-    Some(old_end.offset.0.saturating_sub(new_end.offset.0))
+fn lag_of_new_leader(change: &PartitionMove<'_>, snapshot: &Snapshot) -> Option<u64> {
+    let gap = snapshot.gap(&change.id, change.leader?, change.new_leader)?;
+    Some(gap.lag_records)
 }
 
 fn preconditions(origin: &Origin) -> Vec<Precondition> {

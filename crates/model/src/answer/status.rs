@@ -421,10 +421,7 @@ impl PlanView {
             Origin::Finding { broker, .. }
             | Origin::Failback { broker, .. }
             | Origin::Isolation { broker, .. } => Some(*broker),
-            Origin::Undo { .. }
-            | Origin::FailedTrial { .. }
-            | Origin::UnwantedRemoval { .. }
-            | Origin::Change { .. } => None,
+            Origin::Undo { .. } | Origin::UnwantedRemoval { .. } | Origin::Change { .. } => None,
         }
     }
 }

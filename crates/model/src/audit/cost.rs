@@ -12,7 +12,6 @@ use super::record::{Body, Record};
 use super::write_outage::{Unseen, WriteOutage, WriteStop};
 use crate::basics::ids::{BrokerId, NodeId};
 use crate::basics::time::{LogTime, Millis, OptionalMillis, millis};
-use crate::failover::broker_record::Transition;
 use crate::failover::decision::{DecidedAction, Decision};
 use crate::failover::finding::{Ballot, Finding};
 use crate::failover::finding_kind::FindingKind;
@@ -32,9 +31,6 @@ pub struct Cost {
     /// The part of that time in which a plan waited for a person.
     #[serde(with = "Millis", rename = "approval_ms")]
     pub approval: Duration,
-    /// The part of that time that failed trials have caused.
-    #[serde(with = "Millis", rename = "failbacks_ms")]
-    pub failbacks: Duration,
     /// How many partitions had too few working replicas, so that no new leader could help them.
     pub beyond_help: u32,
     /// Whether the broker left its connections open. Clients that were connected to it then wait
@@ -85,10 +81,6 @@ pub struct CostMeter {
     pub brokers: BTreeSet<BrokerId>,
     pub unseen: BTreeSet<Unseen>,
 
-    /// Whether the next outage that ends is that of a failed trial.
-    has_failed_trial: bool,
-    #[serde(with = "Millis")]
-    failbacks: Duration,
     #[serde(with = "Millis")]
     approval: Duration,
     asked_at: Option<LogTime>,
@@ -117,12 +109,8 @@ impl CostMeter {
             }
             Body::FailedOverTogether(_) => self.has_acted = true,
             Body::WriteOutage(outage) => self.note_outage(outage, at),
-            Body::BrokerChanged { transition, .. } => {
+            Body::BrokerChanged { .. } => {
                 self.returned_at.get_or_insert(at);
-                self.has_failed_trial |= matches!(
-                    transition,
-                    Transition::TrialFailed | Transition::TrialFailedWithAcksOne
-                );
             }
             _ => {}
         }
@@ -177,7 +165,6 @@ impl CostMeter {
         Some(Cost {
             writes,
             approval: self.approval,
-            failbacks: self.failbacks,
             beyond_help: self.beyond_help,
             left_clients_waiting: self.left_clients_waiting,
             kafka_alone: self.kafka_alone(session_timeout),
@@ -307,9 +294,6 @@ impl CostMeter {
             self.ongoing = None;
             self.end_approval(at);
             self.approval = self.approval.min(self.writes().recorded());
-            if std::mem::take(&mut self.has_failed_trial) {
-                self.failbacks += outage.lasted;
-            }
         }
     }
 

@@ -14,10 +14,10 @@ use super::copying::BlockingFollowers;
 use super::fast_failover::OpenRequest;
 use super::finding::Finding;
 use super::finding_kind::FindingKind;
-use super::plan::{Purpose, RecordsAtRisk};
+use super::plan::Purpose;
 use super::review::HoldReason;
 use super::ruling::Objection;
-use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
+use crate::basics::ids::{IncidentId, PartitionId, Person};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
 use crate::kafka::topology::PartitionSet;
@@ -27,9 +27,6 @@ pub const EARLIER_OUTAGES_MAX: usize = 10;
 
 /// For how long they are remembered.
 pub const EARLIER_OUTAGES_KEPT_FOR: Duration = Duration::from_hours(24);
-
-/// How often Tanist repeats a failed trial by itself. Each one can stop a partition for seconds.
-const TRIAL_REPEATS_MAX: u8 = 3;
 
 /// The default describes a broker against which Tanist holds nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -77,8 +74,6 @@ pub struct BrokerOutage {
     pub phase: Phase,
     /// How many of its plans have failed, although they may have changed something.
     pub attempts: u16,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub failed_trials: u8,
     /// The partitions from whose ISR Tanist has taken the broker.
     pub removed_from_isr: PartitionSet,
     /// The partitions whose leadership a failover has taken from the broker.
@@ -119,6 +114,10 @@ pub struct Repair {
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
+    /// Whether followers did not copy from the broker in its last trial. The failback then waits
+    /// until they do, or until a person starts it again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_failed_trial: bool,
 }
 
 /// Whether and how the changes of a failover were undone.
@@ -159,28 +158,15 @@ pub enum Phase {
     Recovering,
     /// The broker leads one partition, to show that it can.
     OnTrial(Trial),
-    /// Tanist takes that partition back. See [`BrokerRecord::next_trial_at`] for what follows.
-    TrialFailed(Trial),
 }
 
 /// A recovered broker leads one partition, before it gets the others back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trial {
     pub partition: PartitionId,
-    pub began_at: LogTime,
-    /// The replicas before the trial, beginning with the leader of that time.
-    pub replicas_before: Vec<BrokerId>,
     /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
     /// stay behind.
     pub needs_copy: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed_at: Option<LogTime>,
-    /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted
-    /// that.
-    pub is_taken_back: bool,
-    /// What taking it back has deleted. `None` if that is nothing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub loss: Option<RecordsAtRisk>,
 }
 
 /// A failure that may last although nothing shows it.
@@ -190,7 +176,8 @@ pub struct Trial {
 #[serde(rename_all = "snake_case")]
 pub enum Suspicion {
     FollowersCutOff,
-    /// The same, while producers wrote with acks=1. A trial that fails would delete their records.
+    /// The same, while producers wrote with acks=1. If a trial fails, the next failover
+    /// deletes their records.
     FollowersCutOffWithAcksOne,
 }
 
@@ -212,10 +199,10 @@ pub enum Transition {
     Recovered,
     /// The broker does not lead the partition of its trial, so the trial shows nothing.
     TrialAbandoned,
+    /// The followers have not all copied a new record in time. The broker keeps the partition: it
+    /// may be healthy, and another election would delete the records that only it has. If it is
+    /// broken, its writes get stuck, and an ordinary failover follows.
     TrialFailed,
-    /// The trial has failed early, because its log kept growing although no follower copied. That
-    /// is the sign of producers with acks=1.
-    TrialFailedWithAcksOne,
     /// Ends its trial and all suspicions.
     Cleared(Proof),
 }
@@ -285,40 +272,9 @@ impl BrokerRecord {
         self.outage.as_ref().map(|outage| &outage.phase)
     }
 
-    /// Returns the trial if the outage is in the phase [`Phase::TrialFailed`].
-    pub fn failed_trial(&self) -> Option<&Trial> {
-        match self.phase()? {
-            Phase::TrialFailed(trial) => Some(trial),
-            _ => None,
-        }
-    }
-
-    /// Returns when Tanist repeats a trial: two, four and eight times `failback_after` after it
-    /// has failed.
-    ///
-    /// Returns `None` if only a person may start the next one, because a trial may delete records of
-    /// producers with acks=1, or could prove nothing.
-    pub fn next_trial_at(&self, failback_after: Duration) -> Option<LogTime> {
-        let trial = self.failed_trial()?;
-        let failures = self.outage.as_ref()?.failed_trials;
-        let has_unknown_loss = trial
-            .loss
-            .as_ref()
-            .is_some_and(|loss| loss.records.is_none());
-        let needs_approval = self
-            .suspicions
-            .keys()
-            .any(|suspicion| *suspicion != Suspicion::FollowersCutOff);
-        if !trial.is_taken_back
-            || failures > TRIAL_REPEATS_MAX
-            || has_unknown_loss
-            || needs_approval
-        {
-            return None;
-        }
-
-        let pause = failback_after.saturating_mul(2_u32.pow(failures.into()));
-        Some(trial.failed_at?.plus(pause))
+    /// Returns whether the broker's trial has begun, and has no result yet.
+    pub fn is_on_trial(&self) -> bool {
+        matches!(self.phase(), Some(Phase::OnTrial(_)))
     }
 }
 
@@ -340,7 +296,6 @@ impl BrokerOutage {
             found_after: Duration::ZERO,
             phase: Phase::Confirmed,
             attempts: 0,
-            failed_trials: 0,
             removed_from_isr: PartitionSet::default(),
             moved_away: PartitionSet::default(),
             moved_away_twice: PartitionSet::default(),

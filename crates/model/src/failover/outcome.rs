@@ -45,12 +45,6 @@ impl Outcome {
             .unwrap_or(0)
     }
 
-    /// Returns what the plan has deleted. Taking a trial back also has a loss if it could not be
-    /// counted, because no follower copied.
-    pub fn loss<'a>(&'a self, plan: &'a Plan) -> Option<&'a RecordsAtRisk> {
-        self.deleted.as_ref().or(plan.trial_loss())
-    }
-
     /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused
     /// every step. Such a plan does not count as an attempt.
     pub fn changed_nothing(&self) -> bool {

@@ -102,17 +102,6 @@ impl Plan {
         }
     }
 
-    /// Returns the records that only the broker on trial had, if this plan takes its partition back.
-    /// `None` if there were none.
-    pub(super) fn trial_loss(&self) -> Option<&RecordsAtRisk> {
-        if !matches!(self.origin, Origin::FailedTrial { .. }) {
-            return None;
-        }
-        self.records_at_risk
-            .iter()
-            .find(|risk| risk.records != Some(0))
-    }
-
     /// Returns the partitions whose original replica order the plan records.
     pub fn partitions_in_undo(&self) -> impl Iterator<Item = PartitionId> {
         self.undo
@@ -158,10 +147,6 @@ pub enum Origin {
     Undo {
         incident: IncidentId,
         by: Person,
-    },
-    /// Takes the partition of a failed trial back from the broker on trial.
-    FailedTrial {
-        incident: IncidentId,
     },
     /// Cancels the removal of replicas that a request of a fast failover has started.
     UnwantedRemoval {
@@ -426,10 +411,7 @@ impl Origin {
     pub fn can_wait(&self) -> bool {
         match self {
             Self::Failback { .. } | Self::Undo { .. } | Self::Change { .. } => true,
-            Self::Finding { .. }
-            | Self::Isolation { .. }
-            | Self::FailedTrial { .. }
-            | Self::UnwantedRemoval { .. } => false,
+            Self::Finding { .. } | Self::Isolation { .. } | Self::UnwantedRemoval { .. } => false,
         }
     }
 
@@ -439,7 +421,6 @@ impl Origin {
             Self::Undo { by, .. } | Self::Isolation { by, .. } => Some(by),
             Self::Finding { .. }
             | Self::Failback { .. }
-            | Self::FailedTrial { .. }
             | Self::UnwantedRemoval { .. }
             | Self::Change { .. } => None,
         }

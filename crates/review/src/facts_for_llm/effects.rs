@@ -31,9 +31,6 @@ pub(crate) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
                 kafka_alone(kind)
             )
         }
-        Origin::FailedTrial { .. } => {
-            format!("the partition takes no acks=all writes. {ISR_SHRINKS_TO_LEADER}")
-        }
         Origin::Failback { .. } | Origin::Undo { .. } => {
             let moved: Vec<PartitionId> = plan
                 .elections()

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::lists::{BROKERS_NAMED_MAX, partitions_with_traffic, records_per_s};
+use super::lists::{BROKERS_NAMED_MAX, records_per_s};
 use tanist_failover::detect::detect;
 use tanist_failover::policy::Policy;
 use tanist_failover::votes;
 use tanist_model::basics::ids::{BrokerId, NodeId};
-use tanist_model::failover::broker_record::{BrokerRecord, EARLIER_OUTAGES_MAX, Suspicion};
+use tanist_model::failover::broker_record::{EARLIER_OUTAGES_MAX, Suspicion};
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
@@ -122,8 +122,8 @@ pub(crate) fn about_recovery(
         .filter(|first| first.new_leader == broker);
     if let Some(id) = trial.and_then(|first| first.partitions.iter().next()) {
         let test = if records_per_s(id, snapshot) > 0 {
-            "If the followers do not copy its records within seconds, Tanist takes it back and \
-             moves no other."
+            "If the followers do not copy its records within seconds, Tanist moves no other, and \
+             tells people."
         } else {
             "That partition is idle, so the trial can pass without proving anything."
         };
@@ -141,22 +141,6 @@ pub(crate) fn about_recovery(
     statements
 }
 
-/// Says why Tanist takes back the partition of a trial.
-pub(crate) fn about_failed_trial(broker: BrokerId, snapshot: &Snapshot) -> Vec<String> {
-    let mut statements: Vec<String> = outage_text(broker, snapshot).into_iter().collect();
-    let record = snapshot.constraints.brokers.get(&broker);
-    if let Some(trial) = record.and_then(BrokerRecord::failed_trial) {
-        statements.push(format!(
-            "{} ago, {broker} got {} back, as a trial. The trial has failed: the followers have \
-             not all copied a new record from {broker} since. So the plan takes the partition back.",
-            duration_text(snapshot.taken_at.since(trial.began_at)),
-            partitions_with_traffic(&[trial.partition], snapshot)
-        ));
-    }
-    statements.extend(trial_loss(broker, snapshot));
-    statements
-}
-
 fn outage_text(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
     let outage = snapshot.outage(broker)?;
     let mut text = format!(
@@ -164,11 +148,9 @@ fn outage_text(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
         duration_text(snapshot.taken_at.since(outage.failed_at)),
         sentences::past_problem(outage.cause, broker)
     );
-    if outage.failed_trials > 0 {
-        text += &format!(
-            " In total, it has failed {}.",
-            count_text(outage.failed_trials, "trial")
-        );
+    let record = snapshot.constraints.brokers.get(&broker)?;
+    if record.repair.has_failed_trial {
+        text += " It has failed its last trial.";
     }
     Some(text)
 }
@@ -178,7 +160,8 @@ fn trial_loss(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
     suspicions
         .contains_key(&Suspicion::FollowersCutOffWithAcksOne)
         .then(|| {
-            "Producers write with acks=1. A failed trial loses all that they write during it."
+            "Producers write with acks=1. If the broker is still cut off, another failover \
+             deletes all that they have written to that partition."
                 .to_owned()
         })
 }

@@ -101,10 +101,7 @@ impl MentionedIds {
             Origin::Finding { broker, .. }
             | Origin::Failback { broker, .. }
             | Origin::Isolation { broker, .. } => self.brokers.extend([*broker]),
-            Origin::Undo { .. }
-            | Origin::FailedTrial { .. }
-            | Origin::UnwantedRemoval { .. }
-            | Origin::Change { .. } => {}
+            Origin::Undo { .. } | Origin::UnwantedRemoval { .. } | Origin::Change { .. } => {}
         }
 
         for step in &plan.steps {

@@ -50,7 +50,7 @@ impl Takeovers {
         }
 
         self.note_elections(broker, plan, outcome);
-        if let Some(loss) = outcome.loss(plan) {
+        if let Some(loss) = &outcome.deleted {
             self.loss.note_deleted(loss);
         }
     }

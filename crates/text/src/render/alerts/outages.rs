@@ -13,7 +13,7 @@ use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ProbeError;
-use tanist_model::failover::plan::{PlanDigest, RecordsAtRisk};
+use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::HoldReason;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::topology::Topology;
@@ -78,8 +78,6 @@ pub struct FailedBroker<'a> {
     pub isolation: Option<Isolation>,
     /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
     pub unreplicated_records: Option<u64>,
-    /// What the end of its failed trial has deleted.
-    pub trial_loss: Option<&'a RecordsAtRisk>,
     pub data: BrokerData,
     /// The disk that may have stopped it.
     pub full_disk: Option<log_dirs::FullDisk<'a>>,
@@ -94,6 +92,9 @@ pub struct FailedBroker<'a> {
     /// failover waits for a person, and the followers leave the ISR after this kind of failure.
     pub deadline_wall_ms: Option<u64>,
 }
+
+const FAILED_TRIAL: &str = "It has failed its trial with one partition: the followers did not copy \
+    a new record, or no client wrote one.";
 
 /// What Tanist does by itself to return the leadership to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -197,7 +198,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             Some(takeovers) if failed.recovery != Recovery::Down => takeovers.loss.deleted.as_ref(),
             _ => None,
         };
-        if let Some(loss) = deleted.or(failed.trial_loss) {
+        if let Some(loss) = deleted {
             let names = names_of(&loss.partitions, outage.topology);
             details.push(text!(
                 "{}. Records with acks=1 among them are lost; those with acks=all were not \
@@ -597,7 +598,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         ),
         Response::TrialMayDeleteRecords(plan) => text!(
             "Producers seem to write with acks=1. If followers still cannot copy from {}, its \
-             trial deletes some seconds of their records. A plan waits for your approval: {}",
+             trial ends in another failover, which deletes some of their records. A plan waits for your approval: {}",
             failed.broker,
             actions::show_plan(plan)
         ),
@@ -630,14 +631,10 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             "Tanist's last plan failed, or its result is unknown. To restore the replica order: {}",
             actions::undo(failed.incident)
         ),
-        Response::FailbackFailed if failed.recovery == Recovery::Down => {
-            "It has failed its trial with one partition.".into()
-        }
-        Response::FailbackFailed if failed.failback != Failback::Waits => {
-            text!("It has failed its trial with one partition. {NOT_COPYING_CAUSES}")
-        }
+        // The alert says elsewhere what to check and to run.
+        Response::FailbackFailed if failed.recovery == Recovery::Down => FAILED_TRIAL.into(),
         Response::FailbackFailed => text!(
-            "It has failed its trial with one partition. {NOT_COPYING_CAUSES} Then run: {}",
+            "{FAILED_TRIAL} {NOT_COPYING_CAUSES} Then run: {}",
             actions::undo(failed.incident)
         ),
         Response::WillFailBack {

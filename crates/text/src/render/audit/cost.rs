@@ -125,12 +125,6 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
             .iter()
             .map(|unseen| unseen_text(*unseen).to_owned()),
     );
-    if !cost.failbacks.is_zero() {
-        notes.push(format!(
-            "failbacks caused {} of that time",
-            duration_text(cost.failbacks)
-        ));
-    }
     if cost.beyond_help > 0 {
         notes.push(format!(
             "{} lacked replicas: under any leader, writes are refused until a broker is back",

@@ -281,10 +281,7 @@ pub(crate) fn interventions_text(report: &IncidentReport) -> Option<String> {
             Some(Origin::Undo { .. }) => "the undo",
             Some(Origin::Isolation { .. }) => "the isolation",
             Some(
-                Origin::Finding { .. }
-                | Origin::FailedTrial { .. }
-                | Origin::UnwantedRemoval { .. }
-                | Origin::Change { .. },
+                Origin::Finding { .. } | Origin::UnwantedRemoval { .. } | Origin::Change { .. },
             )
             | None => "Tanist's plan",
         };

@@ -46,9 +46,6 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
         Transition::TrialFailed => {
             format!("{broker} has failed its trial: its followers did not all copy a new record")
         }
-        Transition::TrialFailedWithAcksOne => {
-            format!("{broker} has failed its trial: its log kept growing, and no follower copied")
-        }
         Transition::Cleared(Proof::FollowersCopied) => {
             format!("{broker} may lead: its followers copy new records")
         }

@@ -14,9 +14,6 @@ pub(in crate::render) fn origin(origin: &Origin) -> String {
     match origin {
         Origin::Finding { kind, broker } => problem(*kind, *broker),
         Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
-        Origin::FailedTrial { incident } => {
-            format!("the trial in {incident} has failed, so Tanist takes its partition back")
-        }
         Origin::UnwantedRemoval { incident } => {
             format!("the failover of {incident} has begun to remove replicas")
         }
@@ -148,9 +145,7 @@ pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> Strin
 
     let purpose = match plan.origin {
         Origin::Failback { .. } => " (failback)",
-        Origin::Undo { .. } | Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {
-            " (undo)"
-        }
+        Origin::Undo { .. } | Origin::UnwantedRemoval { .. } => " (undo)",
         _ => "",
     };
     parts.join("; ") + purpose

@@ -98,7 +98,6 @@ const CRASHED: FailedBroker = FailedBroker {
     isolation: None,
     unreplicated_records: None,
     full_disk: None,
-    trial_loss: None,
     failback: Failback::Waits,
     takeovers: None,
     deadline_wall_ms: None,
@@ -218,7 +217,7 @@ fn failed_failback_names_the_broker_and_what_to_check() {
         Response::FailbackFailed,
         expect![[r#"
             b2 cannot lead its partitions again, because other brokers do not copy from it
-            - It has failed its trial with one partition. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
+            - It has failed its trial with one partition: the followers did not copy a new record, or no client wrote one. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
             - Details: tanist why inc-4
         "#]],
     );
@@ -233,10 +232,9 @@ fn planned_trial_needs_no_undo() {
             ..failed(2, FindingKind::FollowersCutOff, 1, Recovery::Down)
         }],
         AffectedPartitions::default(),
-        Response::FailbackFailed,
+        Response::None,
         expect![[r#"
             other brokers do not copy from b2
-            - It has failed its trial with one partition.
             - Tanist will later plan a trial in which b2 leads one partition.
             - Check the network from the other brokers to b2, and the address that it advertises to them.
             - Details: tanist why inc-4

@@ -318,9 +318,6 @@ fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
     let chosen = one.choice.chosen?;
     match &one.decision.plan.as_ref()?.origin {
         Origin::Finding { .. } | Origin::Isolation { .. } | Origin::UnwantedRemoval { .. } => None,
-        Origin::FailedTrial { incident: of } => Some(format!(
-            "{chosen} took the partition over after a failed trial in {of}"
-        )),
         Origin::Failback { incident: of, .. } => Some(format!(
             "{chosen} is first in the replica order from before {of}, which Tanist restored"
         )),
