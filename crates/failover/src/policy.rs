@@ -177,7 +177,8 @@ settings! {
     #[serde(default, deny_unknown_fields)]
     pub struct ScorePolicy {
         /// Which brokers should take over for others, by broker ID: { 3 = "never", 4 =
-        /// "prefer_not", 5 = "prefer" }.
+        /// "prefer_not", 5 = "prefer" }. A preference counts only among followers that have
+        /// the records.
         promotion: BTreeMap<BrokerId, PromotionRule>, default BTreeMap::new();
         /// How much it counts that a follower's rack would lead more than its share of the
         /// partitions. Increase it to spread the leaders more evenly over the racks. The three

@@ -52,8 +52,8 @@ impl Checks {
     }
 }
 
-/// Returns the eligible followers, except those that a person's rule, a suspicion or a failing rack
-/// has put behind the chosen one.
+/// Returns the eligible followers, except those that a suspicion or a failing rack has put behind
+/// the chosen one.
 fn rivals(choice: &LeaderChoice) -> Vec<&Candidate> {
     let winner = choice
         .chosen

@@ -56,7 +56,12 @@ fn are_leaders_as_good(old: &Plan, new: &Plan) -> bool {
     new.choices.iter().all(|choice| {
         let rank = |broker: BrokerId| {
             let score = choice.candidate(broker)?.score()?;
-            Some((score.standing(), score.lag, score.has_failed_recently))
+            Some((
+                score.standing(),
+                score.lag,
+                score.promotion,
+                score.has_failed_recently,
+            ))
         };
         let best = choice.chosen.and_then(rank);
         choice

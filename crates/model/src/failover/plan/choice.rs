@@ -127,11 +127,13 @@ pub struct Score {
 }
 
 impl Score {
-    /// Returns all that counts more than lag: a person's rule or a suspicion, and whether the
-    /// candidate's whole rack is failing. Lower is better.
-    pub fn standing(&self) -> (Promotion, bool) {
+    /// Returns all that counts more than lag: whether the candidate is suspected, and whether its
+    /// whole rack is failing. Lower is better.
+    ///
+    /// A person's preference counts only after lag, because it must not cost records.
+    pub fn standing(&self) -> (bool, bool) {
         (
-            self.promotion,
+            self.promotion == Promotion::LastResort,
             self.shares_failed_rack == FailedRack::Failing,
         )
     }
@@ -149,6 +151,7 @@ impl Score {
         (
             self.standing(),
             self.lag,
+            self.promotion,
             suitability,
             self.position,
             broker,

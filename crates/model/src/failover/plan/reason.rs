@@ -83,7 +83,9 @@ impl Reasons {
         let winner = choice.candidate(choice.chosen?)?.score()?;
         let loser = choice.candidate(broker)?.score()?;
 
-        Some(if loser.promotion != winner.promotion {
+        let is_suspected = |score: Score| score.promotion == Promotion::LastResort;
+
+        Some(if is_suspected(loser) != is_suspected(winner) {
             Drawback::Promotion(loser.promotion)
         } else if loser.standing() != winner.standing() {
             Drawback::FailingRack
@@ -94,7 +96,9 @@ impl Reasons {
                 }
                 Lag::Unknown => Drawback::UnknownLogEnd,
             }
-        } else if loser.promotion == Promotion::LastResort {
+        } else if loser.promotion != winner.promotion {
+            Drawback::Promotion(loser.promotion)
+        } else if is_suspected(loser) {
             Drawback::AlsoSuspected
         } else if loser.has_failed_recently != winner.has_failed_recently {
             Drawback::FailedRecently
