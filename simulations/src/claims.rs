@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, FaultHistory};
+use crate::kafka::Kafka;
 use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use crate::outage_meter::{OutageMeter, Refusal, Refusals};
 use tanist_model::audit::cost::{Cost, CostMeter, DEFINITE_PARTITIONS_MAX};
@@ -84,6 +85,7 @@ pub(crate) struct Reality<'a> {
     pub(crate) meter: &'a OutageMeter,
     pub(crate) faults: &'a FaultHistory,
     pub(crate) session_timeout: Duration,
+    pub(crate) kafka: &'a Kafka,
 }
 
 impl Claims {
@@ -378,8 +380,14 @@ impl Claim {
     fn wrong_gain(&self, real: Reality<'_>, alone: &Refusals) -> Option<String> {
         let (fault, cost) = self.comparable(real)?;
 
+        // The refusals of a deleted partition end too, but it has not worked again.
+        let truth = real.kafka.truth();
+        let existing = alone
+            .iter()
+            .filter(|(id, _)| truth.replicas(**id).is_some());
+
         // After earlier faults, the broker may lead nothing in the other run.
-        let ends = alone.iter().filter_map(|(id, refusals)| {
+        let ends = existing.filter_map(|(id, refusals)| {
             let first = refusals.iter().position(|refusal| {
                 refusal.leader == Some(self.broker)
                     && refusal.from <= self.opened_at

@@ -457,6 +457,7 @@ impl World {
             meter: self.outage_meter.as_ref()?,
             faults: &self.fault_history,
             session_timeout: self.kafka.truth().session_timeout(),
+            kafka: &self.kafka,
         };
         Some((&self.claims, real))
     }
