@@ -813,6 +813,7 @@ impl PlanExecution {
             timeline: self.timeline.clone(),
             open_requests: self.open_requests.clone(),
             deleted: self.loss_count.deleted(),
+            excess_records: self.gap_budget.used(),
         })
     }
 

@@ -143,7 +143,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
 #[derive(Debug)]
 pub struct GapBudget {
     approved: Option<CopyObstacle>,
-    /// What the plan has used up to each step. A step is checked again if its intent has expired.
+    /// What each step that has passed uses. A step is checked again if its intent has expired.
     excess_by_step: BTreeMap<u16, u64>,
 }
 
@@ -156,7 +156,7 @@ impl GapBudget {
         }
     }
 
-    /// Checks what the step would delete, together with the steps before it.
+    /// Checks what the step would delete, together with earlier steps and plans.
     pub fn spend(
         &mut self,
         step: &Step,
@@ -164,11 +164,23 @@ impl GapBudget {
         snapshot: &Snapshot,
         policy: &Policy,
     ) -> Option<Objection> {
-        let before = self.excess_by_step.range(..step.number).next_back();
+        self.excess_by_step.remove(&step.number);
         let mut gaps = PlanGaps::of(plan, Some(step), &GuardContext { snapshot, policy });
-        let used = gaps.add_excess(before.map_or(0, |(_, records)| *records));
-        self.excess_by_step.insert(step.number, used);
-        gaps.objection(plan, self.approved)
+        gaps.add_earlier_excess(self.used());
+
+        let excess = gaps.excess_records();
+        let objection = gaps.objection(plan, self.approved);
+        if objection.is_none() {
+            self.excess_by_step.insert(step.number, excess);
+        }
+        objection
+    }
+
+    /// Returns how much of the limit the steps of this plan have used.
+    pub fn used(&self) -> u64 {
+        self.excess_by_step
+            .values()
+            .fold(0, |sum, records| sum.saturating_add(*records))
     }
 }
 

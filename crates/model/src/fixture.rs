@@ -454,6 +454,7 @@ fn outcome() -> Outcome {
 
     Outcome {
         deleted: None,
+        excess_records: 0,
         plan: PLAN,
         steps: vec![done(
             1,

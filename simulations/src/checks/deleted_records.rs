@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::record::{Body, Record};
-use tanist_model::basics::ids::{
-    BrokerId, ChangeId, LeaderEpoch, NodeId, PartitionId, RecordIndex,
-};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, LeaderEpoch, NodeId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::decision::DecidedAction;
@@ -21,9 +19,9 @@ use crate::kafka::fault::FaultKind;
 use crate::kafka::truth::Truncation;
 
 /// The limit that docs/guides/failures.md promises: each partition may lose a second of its traffic
-/// or this many records, and a plan [`PLAN_RECORDS_MAX`] more.
+/// or this many records, and a whole failover, failback or change [`EXCESS_RECORDS_MAX`] more.
 const PARTITION_RECORDS_MIN: u64 = 10;
-const PLAN_RECORDS_MAX: u64 = 1_000;
+const EXCESS_RECORDS_MAX: u64 = 1_000;
 
 /// Tanist cannot know the records of this time before a step.
 const UNSEEN_BEFORE_STEP: Duration = Duration::from_secs(1);
@@ -35,8 +33,8 @@ const UNSEEN_BEFORE_FAULT: Duration = Duration::from_secs(6);
 pub(super) struct DeletedRecords {
     /// The last election that Tanist has sent for each partition, if the limit applies to it.
     elections: BTreeMap<PartitionId, SentElection>,
-    /// What the partitions of each plan have lost beyond their own limits.
-    excess: BTreeMap<RecordIndex, u64>,
+    /// What partitions have lost beyond their own limits.
+    excess: BTreeMap<Operation, u64>,
     truncations_checked: usize,
     /// The plans that people were asked about together with the loss.
     shown_plans: BTreeSet<PlanDigest>,
@@ -44,9 +42,17 @@ pub(super) struct DeletedRecords {
     accepted_changes: BTreeSet<ChangeId>,
 }
 
+/// The plans that share one limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Operation {
+    Failover(BrokerId),
+    Failback(IncidentId),
+    Change(ChangeId),
+}
+
 #[derive(Debug)]
 struct SentElection {
-    plan: RecordIndex,
+    operation: Operation,
     node: NodeId,
     old_leader: BrokerId,
     old_epoch: LeaderEpoch,
@@ -56,7 +62,7 @@ struct SentElection {
 }
 
 impl DeletedRecords {
-    /// Notes which losses people have seen and accepted.
+    /// Notes which losses people have seen and accepted. A new failure gets new limits.
     pub(super) fn note_record(&mut self, record: &Record) {
         match &record.body {
             Body::Decided(decision)
@@ -64,6 +70,12 @@ impl DeletedRecords {
                     && decision.followers_with_gap().is_some() =>
             {
                 self.shown_plans.extend(decision.plan_digest);
+            }
+            Body::IncidentOpened(finding) | Body::FailedAgain(finding) => {
+                self.excess.remove(&Operation::Failover(finding.broker));
+                if let Some(incident) = record.incident {
+                    self.excess.remove(&Operation::Failback(incident));
+                }
             }
             Body::Approved { plan, .. } => self.accepted_plans.extend(self.shown_plans.take(plan)),
             Body::Outcome(outcome) => {
@@ -90,6 +102,15 @@ impl Checks {
     ) {
         let truth = scene.kafka.truth();
         let permit = sent.permit;
+        let operation = match permit.plan.origin {
+            Origin::Finding { broker, .. } => Operation::Failover(broker),
+            Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
+                Operation::Failback(incident)
+            }
+            Origin::Change { change, .. } => Operation::Change(change),
+            // These elect no leader.
+            Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } => return,
+        };
         let has_no_limit = match permit.plan.origin {
             Origin::Change { change, .. } => {
                 self.deleted_records.accepted_changes.contains(&change)
@@ -113,7 +134,7 @@ impl Checks {
                     None => sent.step_started_at.minus(UNSEEN_BEFORE_STEP),
                 };
                 let election = SentElection {
-                    plan: permit.record,
+                    operation,
                     node,
                     old_leader,
                     old_epoch,
@@ -145,10 +166,10 @@ impl Checks {
             let excess = self
                 .deleted_records
                 .excess
-                .entry(election.plan)
+                .entry(election.operation)
                 .or_default();
             *excess += records.saturating_sub(partition_limit(deleted));
-            if *excess > PLAN_RECORDS_MAX {
+            if *excess > EXCESS_RECORDS_MAX {
                 let what = format!(
                     "electing {} instead of {} deletes {} acks=1 records of {}",
                     election.new_leader,
@@ -166,7 +187,7 @@ impl Checks {
 /// Returns how many of the deleted records this check would allow if one plan had moved working
 /// leaders.
 pub(crate) fn tolerated_loss(kafka: &Kafka, now: Timestamp) -> u64 {
-    let mut records = PLAN_RECORDS_MAX;
+    let mut records = EXCESS_RECORDS_MAX;
     for deleted in kafka.truth().truncations() {
         let unseen = deleted.records_per_s() * UNSEEN_BEFORE_STEP.as_secs();
         records += deleted

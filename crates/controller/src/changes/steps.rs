@@ -841,6 +841,7 @@ fn send(
         stage,
         by: change.by.clone(),
         despite: change.accepted_obstacles.clone(),
+        excess_records: change.excess_records,
     };
     let plan = match plan_of(step, change, origin, round) {
         Ok(plan) => plan,
@@ -1062,6 +1063,7 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         stage,
         by: change.by.clone(),
         despite: change.accepted_obstacles.clone(),
+        excess_records: change.excess_records,
     };
     let Ok(plan) = plan_of(step, change, origin, round) else {
         return;

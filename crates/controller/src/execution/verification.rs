@@ -6,6 +6,7 @@ use tanist_kafka::preflight::second_order;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::recovery::{PartitionRecovery, RecoveryProgress};
 use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::gap::EXCESS_RECORDS_MAX;
 use tanist_model::failover::outcome::{
     NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
 };
@@ -276,14 +277,21 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
     }
 
     let open_requests = possible_requests(plan, topology);
-    Outcome {
+    let mut outcome = Outcome {
         deleted: None,
+        excess_records: 0,
         plan: digest,
         status: outcome_status(&steps),
         steps,
         timeline: Vec::new(),
         open_requests,
+    };
+
+    // Only the earlier leader knew how much of the limit its elections have used.
+    if outcome.changed_something() && plan.elections().next().is_some() {
+        outcome.excess_records = EXCESS_RECORDS_MAX;
     }
+    outcome
 }
 
 /// Returns the fast failovers that an earlier leader may have sent, one for each failed broker.

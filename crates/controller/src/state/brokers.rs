@@ -304,6 +304,10 @@ impl State {
             && let Some(next) = phase_after(&outage.phase, transition)
         {
             outage.phase = next;
+            // The failback has a limit of its own for deleted records.
+            if *transition == Transition::Recovered {
+                outage.excess_records = 0;
+            }
         }
     }
 
@@ -535,6 +539,7 @@ impl State {
         };
 
         note_outcome(&mut record.repair, plan, outcome);
+        outage.excess_records = outage.excess_records.saturating_add(outcome.excess_records);
 
         let mut has_failed = is_attempt(plan, outcome);
         let mut sent = BTreeSet::new();

@@ -366,6 +366,7 @@ impl State {
         change.deleted_records = change
             .deleted_records
             .saturating_add(outcome.deleted_records());
+        change.excess_records = change.excess_records.saturating_add(outcome.excess_records);
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
                 // The leader tries again if this has failed. It is no reason to end the change.

@@ -11,7 +11,7 @@
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
 //! the followers have caught up, or a person insists as in `copying`. The same holds if the old
-//! leader takes records but cannot be read. Taking a trial back never waits: its gap only grows.
+//! leader takes records but cannot be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::gap::{Gap, PLAN_EXCESS_RECORDS_MAX};
+use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::plan::{Action, Origin, Plan, Step};
 use tanist_model::failover::ruling::Objection;
@@ -54,6 +54,8 @@ struct Total {
     records: u64,
     /// The part of `records` beyond these limits.
     excess_records: u64,
+    /// The same part in earlier steps and plans of this failover, failback or change.
+    earlier_excess_records: u64,
     followers: BTreeSet<BrokerId>,
 }
 
@@ -109,6 +111,7 @@ impl PlanGaps {
         let can_wait = plan.origin.can_wait();
         let mut leaders = BTreeMap::new();
         let mut gaps = Self::default();
+        gaps.add_earlier_excess(excess_of_earlier_plans(plan, context));
 
         for election in steps.iter().flat_map(|step| step.elections(topology)) {
             let Some(leader) = election.present_leader(topology) else {
@@ -172,9 +175,14 @@ impl PlanGaps {
         gaps
     }
 
-    /// Adds what earlier steps have used of the plan's limit, and returns the sum.
-    pub(super) fn add_excess(&mut self, records: u64) -> u64 {
-        self.known.excess_records = self.known.excess_records.saturating_add(records);
+    /// Adds records that earlier steps or plans have used of the limit.
+    pub(super) fn add_earlier_excess(&mut self, records: u64) {
+        let earlier = &mut self.known.earlier_excess_records;
+        *earlier = earlier.saturating_add(records);
+    }
+
+    /// Returns how much of the limit these elections use.
+    pub(super) fn excess_records(&self) -> u64 {
         self.known.excess_records
     }
 
@@ -211,6 +219,25 @@ impl PlanGaps {
             self.awaited_leader.map(Objection::GapUnknown)
         }
     }
+}
+
+/// Returns how much of the limit the earlier plans of the same failover, failback or change have
+/// used. A failover of several brokers adds its whole sum to the outage of each.
+fn excess_of_earlier_plans(plan: &Plan, context: &GuardContext<'_>) -> u64 {
+    let snapshot = context.snapshot;
+    let excess_of = |broker| snapshot.outage(broker).map(|outage| outage.excess_records);
+    let excess = match &plan.origin {
+        Origin::Change { excess_records, .. } => Some(*excess_records),
+        Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
+            snapshot.broker_of(*incident).and_then(excess_of)
+        }
+        Origin::Finding { .. } => plan
+            .failed_brokers()
+            .filter_map(|(broker, _)| excess_of(broker))
+            .max(),
+        Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } => None,
+    };
+    excess.unwrap_or(0)
 }
 
 fn copies(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
@@ -291,7 +318,9 @@ impl Total {
         }
     }
 
+    /// Elections that stay within the limits of their partitions always pass, also after a person
+    /// has let an earlier plan delete more.
     fn exceeds_limit(&self) -> bool {
-        self.excess_records > PLAN_EXCESS_RECORDS_MAX
+        self.excess_records > EXCESS_RECORDS_MAX.saturating_sub(self.earlier_excess_records)
     }
 }

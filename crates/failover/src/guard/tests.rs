@@ -676,6 +676,24 @@ fn steps_share_the_limit_of_their_plan() {
 }
 
 #[test]
+fn plans_share_the_limit_of_their_failover() {
+    let ruling_after = |excess_records, gaps: &str| {
+        let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(gaps));
+        let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+        record.outage = Some(BrokerOutage {
+            excess_records,
+            ..BrokerOutage::new(IncidentId(5), finding.kind, snapshot.taken_at)
+        });
+        guard(&plan, Some(&finding), &snapshot, &policy)
+    };
+
+    let gaps = "gap p0 b2 700 lag 0\ngap p0 b3 700 lag 0\n";
+    assert_eq!(ruling_after(0, gaps), GuardRuling::Allowed);
+    assert!(ruling_after(700, gaps).blocking_followers().is_some());
+    assert_eq!(ruling_after(5_000, ""), GuardRuling::Allowed);
+}
+
+#[test]
 fn unread_partition_of_a_silent_leader_must_stay() {
     let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
     snapshot.unknown_gaps = [partition(0)].into_iter().collect();
@@ -959,6 +977,7 @@ fn objections_to_change(
         stage: ChangeStage::Step(0),
         by: Person("ann".to_owned()).into(),
         despite: despite.into_iter().collect(),
+        excess_records: 0,
     };
     let plan = plan_leader_moves(origin, &p0_to_b1(), snapshot, policy).unwrap();
 

@@ -80,6 +80,9 @@ pub struct Change {
     /// When Tanist last removed its own throttle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unthrottled_at: Option<LogTime>,
+    /// The sum of `Outcome::excess_records` over its plans.
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub excess_records: u64,
     /// The change whose plan was out of date. This one replaces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<ChangeId>,
@@ -239,6 +242,7 @@ impl Change {
             throttle_bytes_per_s: None,
             foreign_throttles: Vec::new(),
             unthrottled_at: None,
+            excess_records: 0,
             replaces: None,
             by_assistant: false,
             review: None,

@@ -74,6 +74,10 @@ pub struct BrokerOutage {
     pub phase: Phase,
     /// How many of its plans have failed, although they may have changed something.
     pub attempts: u16,
+    /// The sum of `Outcome::excess_records` over the plans of its failover, or over those of its
+    /// failback once it has recovered.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub excess_records: u64,
     /// The partitions from whose ISR Tanist has taken the broker.
     pub removed_from_isr: PartitionSet,
     /// The partitions whose leadership a failover has taken from the broker.
@@ -296,6 +300,7 @@ impl BrokerOutage {
             found_after: Duration::ZERO,
             phase: Phase::Confirmed,
             attempts: 0,
+            excess_records: 0,
             removed_from_isr: PartitionSet::default(),
             moved_away: PartitionSet::default(),
             moved_away_twice: PartitionSet::default(),

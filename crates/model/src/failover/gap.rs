@@ -6,8 +6,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the partitions of one plan lack beyond their own limits may add up to this.
-pub const PLAN_EXCESS_RECORDS_MAX: u64 = 1_000;
+/// What partitions lack beyond their own limits may add up to this in a whole failover, failback or
+/// change. All plans of it share the sum.
+pub const EXCESS_RECORDS_MAX: u64 = 1_000;
 
 /// The limit of a quiet partition. Producers with acks=all that write rarely stay below it.
 const PARTITION_LIMIT_RECORDS_MIN: u64 = 10;

@@ -26,6 +26,10 @@ pub struct Outcome {
     /// What its elections have deleted at least. `None` if the readings show nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted: Option<RecordsAtRisk>,
+    /// How much its elections have used of
+    /// [`EXCESS_RECORDS_MAX`](crate::failover::gap::EXCESS_RECORDS_MAX).
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub excess_records: u64,
 }
 
 /// What the plan of another incident has done for the broker of this one.

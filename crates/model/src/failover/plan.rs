@@ -165,6 +165,9 @@ pub enum Origin {
         /// See [`Change::accepted_obstacles`](crate::audit::change::Change::accepted_obstacles).
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         despite: BTreeSet<CopyObstacle>,
+        /// The sum of `Outcome::excess_records` over the earlier plans of the change.
+        #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+        excess_records: u64,
     },
 }
 
