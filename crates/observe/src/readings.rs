@@ -680,6 +680,7 @@ impl Readings {
         self.hidden.insert(reading.broker, reading.hidden.clone());
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
         self.note_peak_traffic(reading.sent_at);
+        self.note_measured_traffic();
     }
 
     /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before

@@ -71,7 +71,8 @@ pub enum StuckRemedy {
     Elect(BrokerId),
 }
 
-/// A broker's throttle as a follower, if it is below what producers write.
+/// A broker's throttle as a follower, if it is below what producers write, or if that is not
+/// measured yet and may reach it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExhaustedThrottle {
     /// The partitions in which the broker's replica is throttled.

@@ -18,6 +18,8 @@ pub struct BrokerLogDirs {
     reading: LogDirsReading,
     /// Only replicas that have grown.
     bytes_per_s: Option<BrokerValues<u64>>,
+    /// The replicas whose growth no two readings have shown yet.
+    unmeasured: PartitionSet,
     /// `None` if the broker has only one log directory.
     certain_replicas: Option<CertainReplicas>,
 }
@@ -75,9 +77,28 @@ impl BrokerLogDirs {
         Self {
             reading: reading.clone(),
             bytes_per_s: before.and_then(|before| before.rates_until(reading)),
+            unmeasured: reading
+                .replica_bytes
+                .iter()
+                .filter(|(id, size)| {
+                    !before.is_some_and(|before| before.measures(id, **size, reading.sent_at))
+                })
+                .map(|(id, _)| *id)
+                .collect(),
             certain_replicas: (reading.dirs.len() != 1)
                 .then(|| CertainReplicas::new(reading, before_certain)),
         }
+    }
+
+    /// Returns whether the growth of a replica is known once it has this size at a later time.
+    fn measures(&self, id: &PartitionId, size: u64, at: Timestamp) -> bool {
+        let Some(size_before) = self.replica_bytes(id) else {
+            return false;
+        };
+
+        let shows_growth =
+            size >= size_before && at.since(self.reading.sent_at) >= RATE_INTERVAL_MIN;
+        shows_growth || !self.unmeasured.contains(id)
     }
 
     fn rates_until(&self, fresh: &LogDirsReading) -> Option<BrokerValues<u64>> {
@@ -221,6 +242,13 @@ impl BrokerLogDirs {
         let rates = self.bytes_per_s.as_ref()?;
         let position = rates.binary_search_by_key(partition, |(id, _)| *id).ok()?;
         rates.get(position).map(|(_, rate)| *rate)
+    }
+
+    /// Like [`Self::rate`], but 0 for an idle replica. `None` if the growth is not measured yet.
+    pub(super) fn measured_rate(&self, partition: &PartitionId) -> Option<u64> {
+        let is_measured =
+            self.replica_bytes(partition).is_some() && !self.unmeasured.contains(partition);
+        is_measured.then(|| self.rate(partition).unwrap_or(0))
     }
 
     /// Returns whether the rates are known, and come from a reading at this time or later.

@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::ExhaustedThrottle;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::topology::{Partition, PartitionSet, Topology};
 
 /// A throttle of more than this many times the traffic holds no follower back. That leaves room
 /// for bursts, and for a leader that sends each record to several followers.
@@ -22,13 +22,34 @@ const NEAR_TRAFFIC_FACTOR: u64 = 5;
 /// A throttle that stalls producers lowers the traffic, and must not look generous for that.
 const PEAK_KEPT_FOR: Duration = Duration::from_mins(10);
 
+/// Kafka's default for the rate of a throttle.
+const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
+
 /// What counts towards the throttle of one follower.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct ThrottledFetches {
-    bytes_per_s: u64,
-    /// What it would also have to fetch if it led nothing.
-    led_bytes_per_s: u64,
+    now: FetchRate,
+    /// With the partitions that it leads.
+    without_leadership: FetchRate,
     partitions: Arc<PartitionSet>,
+}
+
+/// The traffic of several partitions together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct FetchRate {
+    measured_bytes_per_s: u64,
+    has_unmeasured: bool,
+}
+
+impl FetchRate {
+    fn add(&mut self, bytes_per_s: Option<u64>) {
+        match bytes_per_s {
+            Some(more) => {
+                self.measured_bytes_per_s = self.measured_bytes_per_s.saturating_add(more)
+            }
+            None => self.has_unmeasured = true,
+        }
+    }
 }
 
 impl Readings {
@@ -154,16 +175,25 @@ impl Readings {
         }
     }
 
+    /// Must be called after each reading of log directories, so that elections do not wait for a
+    /// measurement that is there.
+    pub(super) fn note_measured_traffic(&mut self) {
+        let mut sums = self.throttled_fetches.values();
+        if sums.any(|fetches| fetches.without_leadership.has_unmeasured) {
+            self.throttled_fetches = self.sum_throttled_fetches();
+        }
+    }
+
     /// Returns the brokers whose throttle is used up, or would be if they lost their leadership.
     pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, ExhaustedThrottle> {
         let mut exhausted = BTreeMap::new();
         for (broker, fetches) in &self.throttled_fetches {
             if let Some(limit) = self.follower_throttle(*broker)
-                && fetches.bytes_per_s.saturating_add(fetches.led_bytes_per_s) >= limit
+                && self.uses_up(fetches.without_leadership, limit)
             {
                 let throttle = ExhaustedThrottle {
                     partitions: Arc::clone(&fetches.partitions),
-                    is_used_up_now: fetches.bytes_per_s >= limit,
+                    is_used_up_now: self.uses_up(fetches.now, limit),
                 };
                 exhausted.insert(*broker, throttle);
             }
@@ -172,15 +202,36 @@ impl Readings {
         exhausted
     }
 
+    /// Traffic that is not measured yet counts as too much, unless all limits are far above the
+    /// traffic of the busiest broker.
+    fn uses_up(&self, rate: FetchRate, limit_bytes_per_s: u64) -> bool {
+        rate.measured_bytes_per_s >= limit_bytes_per_s
+            || (rate.has_unmeasured && self.may_reach_a_throttle())
+    }
+
+    /// Returns how many bytes per second producers write to a partition. `None` if that is not
+    /// measured yet.
+    fn traffic(&self, id: &PartitionId, partition: &Partition) -> Option<u64> {
+        let Some(leader) = partition.leader else {
+            return Some(0);
+        };
+
+        // The leader's replica may be new, or the leader may have failed before its second reading.
+        // A follower that has just caught up has grown faster than the partition.
+        let rate_on = |broker: &BrokerId| self.log_dirs.get(broker)?.measured_rate(id);
+        rate_on(&leader).or_else(|| partition.isr.iter().filter_map(rate_on).min())
+    }
+
     /// Returns how many bytes per second a broker may fetch for its throttled replicas.
     fn follower_throttle(&self, broker: BrokerId) -> Option<u64> {
         let [_, setting] = THROTTLE_RATES;
         let settings = self.broker_settings.get(&broker)?;
-        settings.effective.get(setting)?.parse().ok()
+        let limit = settings.effective.get(setting)?.parse().ok()?;
+        (limit < NO_LIMIT).then_some(limit)
     }
 
-    /// This reads all throttled partitions, so it runs only for new settings or replicas, and
-    /// not for each decision.
+    /// This reads all throttled partitions, so it runs only for new settings, new replicas and
+    /// missing measurements, and not for each decision.
     pub(super) fn sum_throttled_fetches(&self) -> BTreeMap<BrokerId, ThrottledFetches> {
         let mut sums: BTreeMap<BrokerId, ThrottledFetches> = BTreeMap::new();
         let Some(topology) = self.topology() else {
@@ -197,10 +248,7 @@ impl Readings {
 
             let named: BTreeSet<&str> = named.split(',').collect();
             for (id, partition) in topology.partitions_of(*topic) {
-                let growth = partition
-                    .leader
-                    .and_then(|leader| self.log_dirs.get(&leader)?.rate(&id))
-                    .unwrap_or(0);
+                let growth = self.traffic(&id, partition);
 
                 // A replica outside of the ISR fetches too, and may join before the next reading.
                 for &broker in &partition.replicas {
@@ -212,10 +260,9 @@ impl Readings {
 
                     let sum = sums.entry(broker).or_default();
                     throttled.entry(broker).or_default().push(id);
-                    if partition.leader == Some(broker) {
-                        sum.led_bytes_per_s = sum.led_bytes_per_s.saturating_add(growth);
-                    } else {
-                        sum.bytes_per_s = sum.bytes_per_s.saturating_add(growth);
+                    sum.without_leadership.add(growth);
+                    if partition.leader != Some(broker) {
+                        sum.now.add(growth);
                     }
                 }
             }
@@ -226,5 +273,68 @@ impl Readings {
         }
 
         sums
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_failover::fixture::{log_dirs_reading, partition, topic, topology_reading};
+    use tanist_model::failover::observation::BrokerSettings;
+
+    /// Returns whether b2 has used up this limit. Each reading is a broker with the sizes of p0
+    /// and p1, or only of p0. A broker is read every 10 s.
+    fn is_used_up(limit: u64, sizes: &[(i32, &[u64])]) -> bool {
+        let mut readings = Readings::default();
+        readings.note_topology(&topology_reading(
+            "broker b1\nbroker b2\np0..p1 led b1 of 1,2 isr 1,2\n",
+            Timestamp(1),
+        ));
+        let settings = BrokerSettings {
+            effective: [(THROTTLE_RATES[1].to_owned(), limit.to_string())].into(),
+            ..BrokerSettings::default()
+        };
+        readings.broker_settings = [(BrokerId(2), Arc::new(settings))].into();
+        let named = [(THROTTLED_REPLICAS[1].to_owned(), "*".to_owned())].into();
+        readings.topic_settings = Arc::new([(topic(1), named)].into());
+        readings.throttled_fetches = readings.sum_throttled_fetches();
+
+        for (round, (broker, bytes)) in (1..).zip(sizes) {
+            let at = Timestamp(round * 10_000_000);
+            let replicas = (0..).map(partition).zip(bytes.iter().copied()).collect();
+            readings.note_log_dirs(&log_dirs_reading(*broker, at, Vec::new(), replicas));
+        }
+        readings.exhausted_throttles().contains_key(&BrokerId(2))
+    }
+
+    #[test]
+    fn unmeasured_traffic_uses_up_any_limit() {
+        assert!(is_used_up(1_000_000, &[]));
+        assert!(is_used_up(1_000_000, &[(1, &[0, 0])]));
+        assert!(!is_used_up(NO_LIMIT, &[]));
+    }
+
+    #[test]
+    fn idle_partition_is_measured() {
+        assert!(!is_used_up(200, &[(1, &[0, 7]), (1, &[1000, 7])]));
+        assert!(is_used_up(100, &[(1, &[0, 7]), (1, &[1000, 7])]));
+    }
+
+    #[test]
+    fn new_partition_counts_only_near_the_limit() {
+        assert!(is_used_up(500, &[(1, &[0]), (1, &[1000, 0])]));
+        assert!(!is_used_up(501, &[(1, &[0]), (1, &[1000, 0])]));
+    }
+
+    #[test]
+    fn deleted_segment_hides_only_the_first_measurement() {
+        assert!(is_used_up(200, &[(1, &[0, 9]), (1, &[1000, 7])]));
+        let measured_before: [(i32, &[u64]); 3] = [(1, &[0, 9]), (1, &[1000, 9]), (1, &[2000, 7])];
+        assert!(!is_used_up(200, &measured_before));
+    }
+
+    #[test]
+    fn follower_measures_for_an_unread_leader() {
+        assert!(!is_used_up(200, &[(2, &[0, 0]), (2, &[1000, 0])]));
     }
 }

@@ -274,7 +274,7 @@ fn weaknesses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vec<Str
     }
     if snapshot.exhausted_throttles.contains_key(&broker) {
         clauses.push(format!(
-            "the replication throttle of {broker} is below its traffic"
+            "the replication throttle of {broker} is below its traffic, or that is not measured yet"
         ));
     }
     if snapshot.constraints.maintenance.contains(&broker) {

@@ -40,7 +40,7 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
         NoFastFailover::ReplicaOutOfSync => "another replica is out of sync",
         NoFastFailover::OtherReplicaFailed => "another replica has failed too",
         NoFastFailover::ThrottleExhausted => {
-            "a replication throttle is below the traffic of another replica"
+            "a replication throttle may be below the traffic of another replica"
         }
         NoFastFailover::ThrottledReturn => {
             "a replication throttle could delay the broker's return to the ISR"

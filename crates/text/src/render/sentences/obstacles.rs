@@ -399,7 +399,9 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
 
     match followers.cause {
         CopyObstacle::Throttle => {
-            format!("follower.replication.throttled.rate of {brokers} is below the traffic")
+            format!(
+                "follower.replication.throttled.rate of {brokers} is below the traffic, or the traffic is not measured yet"
+            )
         }
         CopyObstacle::Finding(kind) => join_and(
             followers
