@@ -29,7 +29,8 @@ use tanist_model::failover::decision::NoPlan;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{
-    Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Step, StepCondition,
+    Action, Ineligible, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Step,
+    StepCondition,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, MissingData, Snapshot};
 use tanist_model::kafka::topology::{BrokerState, Partition, PartitionSet};
@@ -88,6 +89,26 @@ pub(super) fn plan_for_several(
         FailoverKind::Elect => draft.elect(),
     };
     plan.ok().filter(|plan| plan.risk <= Risk::Reversible)
+}
+
+/// Returns the partitions that get no new leader for this finding until their throttle is lifted.
+pub fn held_by_throttle(
+    finding: &Finding,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BTreeSet<PartitionId> {
+    let draft = PlanBuilder {
+        finding,
+        others: &[],
+        snapshot,
+        policy,
+    };
+    let elects = failover_kind(finding.kind).is_some() && !draft.keeps_leadership();
+    if !elects || snapshot.exhausted_throttles.is_empty() {
+        return BTreeSet::new();
+    }
+
+    choose_leaders(&draft.failed(), &BTreeSet::new(), finding, snapshot, policy).throttled
 }
 
 /// What a failover does with a broker.
@@ -357,8 +378,10 @@ impl<'a> PlanBuilder<'a> {
             return Err(NoPlan::NothingAffected);
         }
         if changes.is_empty() {
-            let may_unregister =
-                !self.finding.kind.is_gray() && left.is_empty() && self.has_live_elr_member();
+            let may_unregister = !self.finding.kind.is_gray()
+                && left.is_empty()
+                && chosen.throttled.is_empty()
+                && self.has_live_elr_member();
             return if may_unregister {
                 Ok(self.unregister())
             } else {
@@ -533,6 +556,12 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
             why,
             chosen.no_eligible_replica.iter().copied().collect(),
         );
+    }
+
+    // This wait lasts until a person acts, so other reasons must not hide it.
+    if !chosen.throttled.is_empty() {
+        let waiting = chosen.throttled.iter().copied().collect();
+        return NoPlan::ElectionPostponed(Ineligible::FollowerThrottled, waiting);
     }
 
     let unmoved = chosen.targets.iter().map(|target| target.id);

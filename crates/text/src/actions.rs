@@ -15,6 +15,7 @@ use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest, P
 use tanist_model::change::restart::Interruption;
 use tanist_model::failover::outlook::BrokerFailure;
 use tanist_model::failover::plan::PlanDigest;
+use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::operator::action::Action;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::dry_run::WhatIf;
@@ -41,6 +42,23 @@ pub fn reassign_by_hand() -> Text {
         "kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
          --reassignment-json-file FILE",
     )
+}
+
+/// Kafka's tool removes the replication throttle of these topics.
+pub fn lift_throttle(topics: &[&str]) -> Text {
+    let lift = |topic: &str| {
+        format!(
+            "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
+             --entity-name {topic} --delete-config {}",
+            THROTTLED_REPLICAS.join(",")
+        )
+    };
+
+    let names: Vec<String> = topics.iter().map(|name| shell_word(name)).collect();
+    command(match names.as_slice() {
+        [topic] => lift(topic),
+        _ => format!("for t in {}; do {}; done", names.join(" "), lift("$t")),
+    })
 }
 
 fn tanist(words: &str, request: impl Into<Option<RequestBody>>) -> Text {

@@ -13,7 +13,7 @@ use crate::broker_views::fenced_but_running;
 use crate::state::{Incident, State};
 use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
 use tanist_failover::guard::gap_beyond_limit;
-use tanist_failover::plan::is_all_restored;
+use tanist_failover::plan::{held_by_throttle, is_all_restored};
 use tanist_failover::policy::Policy;
 use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
 use tanist_model::basics::exact::Minus;
@@ -125,7 +125,16 @@ pub(super) fn outage_problem(
         fenced_but_running: fenced_but_running(snapshot),
         ..affected_partitions(unhealthy)
     };
-    let levels = outage_levels(situation, incidents, &brokers, &partitions);
+    let mut levels = outage_levels(situation, incidents, &brokers, &partitions);
+    let throttled: PartitionSet = brokers
+        .iter()
+        .filter(|failed| failed.recovery == Recovery::Down)
+        .filter_map(|failed| situation.health.of(failed.broker).finding.as_ref())
+        .flat_map(|finding| held_by_throttle(finding, snapshot, situation.policy))
+        .collect();
+    if !throttled.is_empty() {
+        levels.push((AlertLevel::Page, PERSISTENT_AFTER));
+    }
 
     // What is over does not make a new failure older.
     let since_wall_ms = incidents
@@ -145,6 +154,7 @@ pub(super) fn outage_problem(
         drains: drain_offers(&brokers, unhealthy, situation),
         brokers,
         partitions,
+        throttled,
         errors,
         topology: &snapshot.topology,
     };

@@ -5,11 +5,12 @@
 //! | failback | holds it | with an undo |
 //! | step of a change | holds it | approves the change that is held |
 //! | a person's undo | asks for an approval | approves the plan |
+//! | failover | holds it under a throttle, unless the old leader has crashed | with a demotion |
 //! | failover | asks for an approval, if the old leader runs but does not copy | approves the plan |
 //! | taking a trial back | nothing, because writes have stopped already | |
 //!
-//! For the other causes, the planner leaves single partitions out of a failover, so that they do
-//! not delay the rest.
+//! The planner leaves partitions with a throttled or stalled follower out of a failover, so that
+//! they do not delay the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,12 +32,55 @@ pub(super) fn objection(
         Origin::Failback { .. } => blocking_followers(steps, plan, context).next(),
         Origin::Change { despite, .. } => blocking_followers(steps, plan, context)
             .find(|followers| !despite.contains(&followers.cause)),
-        Origin::Finding { .. }
-        | Origin::Undo { .. }
-        | Origin::UnwantedRemoval { .. }
-        | Origin::Isolation { .. } => None,
+        Origin::Finding { .. } => throttled_followers(steps, plan, context),
+        Origin::Undo { .. } | Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } => None,
     };
     followers.map(Objection::CannotCopy)
+}
+
+/// Returns the followers that a throttle would stall after a failover without a confirmed crash.
+fn throttled_followers(
+    steps: &[Step],
+    plan: &Plan,
+    context: &GuardContext<'_>,
+) -> Option<BlockingFollowers> {
+    let snapshot = context.snapshot;
+    if snapshot.exhausted_throttles.is_empty() {
+        return None;
+    }
+
+    let mut may_recover: BTreeSet<BrokerId> =
+        plan.failed_brokers().map(|(broker, _)| broker).collect();
+    let check = CopyCheck::new(snapshot, &may_recover);
+    may_recover.retain(|broker| {
+        let lags = context.is_lagging(*broker) || context.is_unreachable_and_lagging(*broker);
+        !(lags && context.mostly_refused(*broker))
+    });
+
+    let mut brokers = BTreeSet::new();
+    for election in steps
+        .iter()
+        .flat_map(|step| step.elections(&snapshot.topology))
+    {
+        let id = election.partition;
+        if election
+            .old_leader
+            .is_some_and(|old| may_recover.contains(&old))
+            && let Some(partition) = snapshot.topology.partitions.get(&id)
+        {
+            let obstacles = check.obstacles(&id, partition, Some(election.new_leader));
+            let throttled = obstacles
+                .iter()
+                .filter(|(_, cause)| *cause == CopyObstacle::Throttle);
+            brokers.extend(throttled.map(|(broker, _)| *broker));
+        }
+    }
+
+    (!brokers.is_empty()).then_some(BlockingFollowers {
+        cause: CopyObstacle::Throttle,
+        brokers,
+        records: None,
+    })
 }
 
 /// Returns the followers because of which a person decides about the plan.

@@ -997,6 +997,29 @@ fn throttle_holds_plans_that_can_wait() {
 }
 
 #[test]
+fn throttle_holds_a_failover_until_a_crash() {
+    let check = |failure: &str| {
+        let (plan, finding, mut snapshot, policy) = allowed_plan(failure);
+        snapshot.exhausted_throttles = throttled(1, false).0.exhausted_throttles;
+
+        let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
+        assert_eq!(
+            objections,
+            recheck(&plan.steps[0], &plan, &snapshot, &policy)
+        );
+        objections
+    };
+    let lasting = "n1 sees b1 refused 60s\nn2 sees b1 refused 60s\nn3 sees b1 refused 60s\n";
+
+    assert_eq!(check(&crashed("")), []);
+    assert_eq!(check(&refused("")), cannot_copy(1, CopyObstacle::Throttle));
+    assert_eq!(
+        check(&refused(lasting)),
+        cannot_copy(1, CopyObstacle::Throttle)
+    );
+}
+
+#[test]
 fn throttle_counts_the_traffic_after_the_election() {
     assert_eq!(objections_to_change(&throttled(1, true), None), []);
     assert_eq!(objections_to_change(&throttled(3, false), None), []);

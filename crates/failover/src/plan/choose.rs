@@ -43,6 +43,8 @@ pub(super) struct LeaderChoices<'a> {
     /// Those of them that have a candidate, and only wait for [`Ineligible::GapUnknown`].
     pub(super) with_unknown_gap: BTreeSet<PartitionId>,
     pub(super) choices: Vec<LeaderChoice>,
+    /// The partitions that have a candidate, and wait for [`Ineligible::FollowerThrottled`].
+    pub(super) throttled: BTreeSet<PartitionId>,
 }
 
 impl LeaderChoices<'_> {
@@ -95,7 +97,12 @@ pub(super) fn choose_leaders<'a>(
     let only_stuck = finding.concerns_only_stuck_partitions();
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
-    let not_copying = followers_to_wait_out(failed, snapshot, policy);
+    let stalled = followers_to_wait_out(failed, snapshot, policy);
+    let crashed: BTreeSet<BrokerId> = failed
+        .iter()
+        .copied()
+        .filter(|broker| has_crashed(*broker, snapshot, policy))
+        .collect();
     let copy_check = CopyCheck::new(snapshot, failed);
 
     // Lookups in sorted order are much faster: a separate search per partition would take longer
@@ -137,15 +144,24 @@ pub(super) fn choose_leaders<'a>(
         let keeps_returning = snapshot
             .outage(broker)
             .is_some_and(|outage| outage.moved_away_twice.contains(id));
+        // Under a throttle that is used up, an election stops writes until a person acts, while the
+        // old leader may recover by itself. After a crash, Kafka would elect anyway.
+        let is_throttled = !crashed.contains(&broker)
+            && obstacles
+                .iter()
+                .any(|(_, cause)| *cause == CopyObstacle::Throttle);
+        let is_stalled = obstacles
+            .iter()
+            .any(|(follower, cause)| *cause == CopyObstacle::Stalled && stalled.contains(follower));
         let why_not = if keeps_returning {
             Some(Ineligible::KeepsReturning)
         } else if left_during_pause.contains(id) {
             Some(Ineligible::MayOnlyPause)
+        } else if is_throttled && leader.is_some() {
+            chosen.throttled.insert(*id);
+            Some(Ineligible::FollowerThrottled)
         } else {
-            obstacles
-                .iter()
-                .find_map(|found| not_copying.get(found))
-                .copied()
+            is_stalled.then_some(Ineligible::FollowerStalled)
         };
         if let Some(why) = why_not {
             leader = None;
@@ -194,49 +210,29 @@ pub(super) fn choose_leaders<'a>(
     chosen
 }
 
-/// Returns the followers and causes for which a partition is better left with its failed leader for
-/// now, each with the reason for the record.
+/// Returns the stalled followers for which a partition is better left with its failed leader for now.
 ///
 /// A new leader would wait for these followers for the whole `replica.lag.time.max.ms`, while the
 /// failure may be over in a second. So the failover waits as long as Kafka waits for a silent
-/// broker. A confirmed crash never waits.
+/// broker.
 fn followers_to_wait_out(
     failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
-) -> BTreeMap<(BrokerId, CopyObstacle), Ineligible> {
-    let mut followers = BTreeMap::new();
-    if !failed
-        .iter()
-        .all(|broker| may_return_soon(*broker, snapshot, policy))
-    {
-        return followers;
-    }
-
-    for &follower in snapshot.exhausted_throttles.keys() {
-        followers.insert(
-            (follower, CopyObstacle::Throttle),
-            Ineligible::FollowerThrottled,
-        );
-    }
-
+) -> BTreeSet<BrokerId> {
     // Kafka drops a stalled follower by itself, so only a leader that may just pause is worth a wait.
     if !may_only_pause(failed, snapshot, policy) {
-        return followers;
+        return BTreeSet::new();
     }
 
     // Kafka soon fences a follower that has failed altogether, which ends the wait for it.
-    for &follower in snapshot.stalled_followers.keys() {
-        if count_votes(follower, snapshot, policy).is_reachable_for_majority()
-            && !is_lagging(follower, snapshot, policy)
-        {
-            followers.insert(
-                (follower, CopyObstacle::Stalled),
-                Ineligible::FollowerStalled,
-            );
-        }
-    }
-    followers
+    let stalled = snapshot.stalled_followers.keys().copied();
+    stalled
+        .filter(|follower| {
+            count_votes(*follower, snapshot, policy).is_reachable_for_majority()
+                && !is_lagging(*follower, snapshot, policy)
+        })
+        .collect()
 }
 
 /// Returns whether all these brokers are only silent, and Kafka would still wait for them.
@@ -246,18 +242,15 @@ pub(super) fn may_only_pause(
     policy: &Policy,
 ) -> bool {
     failed.iter().all(|broker| {
-        count_votes(*broker, snapshot, policy).is_only_silent()
-            && may_return_soon(*broker, snapshot, policy)
+        let votes = count_votes(*broker, snapshot, policy);
+        let lasts = gray_failure(*broker, snapshot, policy)
+            .map_or(votes.unreachable_for, |(_, lasts)| lasts);
+        votes.is_only_silent() && lasts < FENCED_WITHIN
     })
 }
 
-fn may_return_soon(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let votes = count_votes(broker, snapshot, policy);
-    let has_crashed = votes.mostly_refused() && is_lagging(broker, snapshot, policy);
-    let lasts =
-        gray_failure(broker, snapshot, policy).map_or(votes.unreachable_for, |(_, lasts)| lasts);
-
-    !has_crashed && lasts < FENCED_WITHIN
+fn has_crashed(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    count_votes(broker, snapshot, policy).mostly_refused() && is_lagging(broker, snapshot, policy)
 }
 
 /// Returns the highest rate among the replicas of a partition, or 0 if none is known.

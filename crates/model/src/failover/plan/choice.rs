@@ -234,7 +234,7 @@ pub enum Ineligible {
     KeepsReturning,
     /// The leader is only silent and may be pausing, and has too many busier partitions.
     MayOnlyPause,
-    /// A replication throttle would keep a follower from copying from a new leader. The old leader
-    /// may only be pausing.
+    /// A replication throttle would keep a follower from copying from a new leader, and no crash of
+    /// the old leader is confirmed.
     FollowerThrottled,
 }

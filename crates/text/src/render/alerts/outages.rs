@@ -16,7 +16,7 @@ use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::HoldReason;
 use tanist_model::failover::ruling::Objection;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use super::affected::{
     AffectedPartitions, effect, few_or_count, names_of, partition_details, start_also_needed,
@@ -37,12 +37,16 @@ use crate::{Text, actions, text};
 const NAMED_INCIDENTS_MAX: usize = 3;
 /// An alert offers a command for at most this many topics.
 const OFFERED_TOPICS_MAX: usize = 3;
+/// One command lifts the throttles of at most this many topics, so that the alert stays readable.
+const LIFTED_TOPICS_MAX: usize = 10;
 
 /// Failures that began together, and what follows from them.
 #[derive(Debug)]
 pub struct Outage<'a> {
     pub brokers: Vec<FailedBroker<'a>>,
     pub partitions: AffectedPartitions,
+    /// The partitions whose failover waits until their replication throttle is lifted.
+    pub throttled: PartitionSet,
     pub drains: Vec<DrainOffer>,
     /// For each failed broker, those that now lead the partitions which Tanist took from it.
     pub successors: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
@@ -183,6 +187,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let mut details = partition_details(&outage.partitions, &hung);
     details.extend(takeover_text(outage, &down));
     details.extend(responses(outage, effect.is_some()));
+    details.extend(throttle_text(outage));
     details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
         match failed.failback {
@@ -545,6 +550,35 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
             }
         })
         .collect()
+}
+
+/// Says how to lift the throttle that holds a failover back. The command changes the topics and not
+/// the rates, because a failed broker may neither accept nor report a new rate.
+fn throttle_text(outage: &Outage<'_>) -> Option<Text> {
+    let ids: BTreeSet<_> = outage.throttled.iter().map(|id| id.topic).collect();
+    let topics: BTreeSet<&str> = ids
+        .iter()
+        .filter_map(|id| Some(outage.topology.topics.get(id)?.name.as_str()))
+        .collect();
+    let named: Vec<&str> = topics.iter().copied().take(LIFTED_TOPICS_MAX).collect();
+    if named.is_empty() {
+        return None;
+    }
+
+    let scope = if topics.len() > named.len() {
+        format!(
+            " of {} (this command covers {})",
+            count_text(topics.len(), "topic"),
+            named.len()
+        )
+    } else {
+        String::new()
+    };
+    Some(text!(
+        "The failover of {} waits for a replication throttle. Lift the throttle{scope}: {}",
+        few_or_count(&outage.throttled, outage.topology),
+        actions::lift_throttle(&named)
+    ))
 }
 
 /// Says until when a person can still approve a failover.

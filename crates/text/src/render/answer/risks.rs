@@ -399,12 +399,8 @@ fn remedy(risk: &Risk) -> Text {
             )
         }
         Risk::ThrottleLeftBehind { topics } => {
-            let command = actions::command(format!(
-                "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
-                 --entity-name {} --delete-config \
-                 leader.replication.throttled.replicas,follower.replication.throttled.replicas",
-                topics.first().map(|name| escape(name)).unwrap_or_default()
-            ));
+            let first = topics.first().map(String::as_str).unwrap_or_default();
+            let command = actions::lift_throttle(&[first]);
             text!(
                 "Remove the throttle{}: {}",
                 if topics.len() == 1 {

@@ -19,7 +19,7 @@ use tanist_model::failover::ruling::Objection;
 use tanist_model::fixture::{ORDERS, PLAN, b, orders};
 use tanist_model::kafka::login::LoginFailure;
 use tanist_model::kafka::throttle::ThrottledCopies;
-use tanist_model::kafka::topology::{BrokerState, Registration, Topic, Topology};
+use tanist_model::kafka::topology::{BrokerState, PartitionSet, Registration, Topic, Topology};
 
 fn topology() -> Topology {
     let registration = Registration {
@@ -74,6 +74,7 @@ fn check(
             has_lost_records: false,
             brokers,
             partitions,
+            throttled: PartitionSet::default(),
             drains: Vec::new(),
             errors: BTreeSet::new(),
             topology: &topology(),
@@ -121,6 +122,7 @@ fn only_silent_brokers_leave_clients_waiting() {
             has_lost_records: false,
             brokers: vec![failed(2, kind, 1, recovery)],
             partitions: AffectedPartitions::default(),
+            throttled: PartitionSet::default(),
             drains: Vec::new(),
             errors: BTreeSet::new(),
             topology: &topology(),
