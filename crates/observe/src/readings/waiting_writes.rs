@@ -31,8 +31,8 @@ pub struct WaitingPartition<'a> {
     pub leader: BrokerId,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
-    /// Whether one of them lacks the first record that waits. Otherwise, at least one of them has
-    /// not asked for more.
+    /// Whether one of them lacks records that it has had time to copy. Otherwise, at least one of
+    /// them has not asked for more.
     pub are_behind: bool,
     /// Whether it is a single one, and another in-sync follower is known to copy.
     pub others_copy: bool,
@@ -342,9 +342,11 @@ impl WaitingWrites {
                 let is_throttled = followers
                     .iter()
                     .any(|follower| readings.may_be_throttled(*follower, id));
+                // A new leader's high watermark stays old until its followers fetch. They can then
+                // all have the first record that waits, and still lack thousands of later ones.
                 let are_behind = followers
                     .iter()
-                    .any(|broker| write.is_lacked_at(log_end(*broker)));
+                    .any(|broker| write.is_lacked_at(log_end(*broker)) || has_stopped(*broker));
 
                 // Brokers need about 2 ms for each partition with a new leader epoch, and copy none
                 // of them meanwhile. After a large failover, that can outlast every deadline.
