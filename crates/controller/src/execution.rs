@@ -615,7 +615,7 @@ impl PlanExecution {
         self.retract_refused(missing);
 
         let record = self.recovering_broker(context);
-        if record.is_some_and(|record| record.is_on_trial() || record.repair.has_failed_trial) {
+        if record.and_then(BrokerRecord::unpassed_trial).is_some() {
             if !self.step_outcomes.iter().any(has_moved_partitions) {
                 return Some(self.give_way());
             }
@@ -704,10 +704,10 @@ impl PlanExecution {
             return (self.delays_a_failover || is_overdue).then(|| self.give_way());
         }
 
-        if record.is_some_and(|record| record.repair.has_failed_trial) {
-            let trial = self.plan.steps.first()?;
-            let partitions = trial.action.moves().first()?.partitions.clone();
-            self.retract(trial.number, &partitions, StepRefusal::NotCopied);
+        if let Some(trial) = record.and_then(BrokerRecord::unpassed_trial) {
+            let first_step = self.plan.steps.first()?.number;
+            let partitions: PartitionSet = [trial.partition].into_iter().collect();
+            self.retract(first_step, &partitions, StepRefusal::NotCopied);
             return Some(self.finish(None));
         }
 

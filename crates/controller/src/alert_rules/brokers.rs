@@ -260,7 +260,7 @@ fn failed_broker<'a>(
     // text of its own.
     let record = state.brokers.get(&broker);
     let has_only_failed_trial =
-        !cause.is_gray() && record.is_some_and(|record| record.repair.has_failed_trial);
+        !cause.is_gray() && record.is_some_and(|record| record.repair.failed_trial.is_some());
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
     let still_lags = is_still_slow_follower(broker, snapshot);
@@ -596,7 +596,7 @@ fn response<'a>(
 
     // While the broker has a new failure, people need to read what Tanist does about that.
     let has_finding = situation.health.of(broker).finding.is_some();
-    if !has_finding && record.is_some_and(|record| record.repair.has_failed_trial) {
+    if !has_finding && record.is_some_and(|record| record.repair.failed_trial.is_some()) {
         return Response::FailbackFailed;
     }
 

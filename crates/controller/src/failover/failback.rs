@@ -65,7 +65,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         // `trial.rs` records the next phase.
         Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_) => return,
     }
-    if record.repair.has_failed_trial {
+    if record.repair.failed_trial.is_some() {
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
     }
 

@@ -159,7 +159,7 @@ impl State {
 
         policy.mode != Mode::Observe
             && !record.suspicions.is_empty()
-            && !record.repair.has_failed_trial
+            && record.repair.failed_trial.is_none()
     }
 
     /// Returns whether the failback of a broker includes a partition without a leader.
@@ -287,13 +287,13 @@ impl State {
         match transition {
             Transition::Recovered => record.isolation = None,
             Transition::TrialFailed => {
-                record.repair.has_failed_trial = true;
+                record.repair.failed_trial = record.unpassed_trial().cloned();
                 record.suspicions.insert(Suspicion::FollowersCutOff, at);
             }
             Transition::TrialAbandoned => {}
             Transition::Cleared(_) => {
                 record.suspicions.clear();
-                record.repair.has_failed_trial = false;
+                record.repair.failed_trial = None;
                 if let Some(outage) = &mut record.outage {
                     outage.gap_left_to_person = None;
                 }
@@ -526,7 +526,7 @@ impl State {
             self.remember_original_orders(broker, &plan.undo);
         } else if let Some(trial) = trial_of(plan, broker, snapshot) {
             outage.phase = Phase::OnTrial(trial);
-            record.repair.has_failed_trial = false;
+            record.repair.failed_trial = None;
         }
     }
 
@@ -594,8 +594,8 @@ impl State {
 
         // If the outcome is unknown, the original orders stay. The next failback finds out which
         // are restored. They also stay until the broker has passed its trial.
-        let is_on_trial = record.is_on_trial() || record.repair.has_failed_trial;
-        if returns_leadership(&plan.origin) && outcome.has_worked() && !is_on_trial {
+        let awaits_proof = record.unpassed_trial().is_some();
+        if returns_leadership(&plan.origin) && outcome.has_worked() && !awaits_proof {
             for step in &outcome.steps {
                 if let StepStatus::Done { applied, .. } = &step.status {
                     self.original_orders
@@ -775,6 +775,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
 
     Some(Trial {
         partition,
+        began_at: snapshot.taken_at,
         needs_copy,
     })
 }

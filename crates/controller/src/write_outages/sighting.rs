@@ -63,10 +63,21 @@ impl Sighting {
     ) -> Self {
         let now = context.now.at;
         let readings = context.observations.tracker.readings();
-        let waits_since: BTreeMap<_, _> = readings
+        let mut waits_since: BTreeMap<_, _> = readings
             .partitions_that_wait()
             .map(|waiting| (waiting.id, waiting.since))
             .collect();
+
+        // The readings show a wait up to one interval late. In the partition of a trial, it has
+        // probably begun with the election.
+        for record in snapshot.constraints.brokers.values() {
+            if let Some(trial) = record.unpassed_trial()
+                && let Some(since) = waits_since.get_mut(&trial.partition)
+            {
+                let elected_at = now.minus(snapshot.taken_at.since(trial.began_at));
+                *since = elected_at.clamp(since.minus(LOG_END_INTERVAL), *since);
+            }
+        }
 
         // Only incidents count. Old metadata makes each controlled shutdown look like a crash.
         let mut brokers = Vec::new();

@@ -7,7 +7,6 @@
 //! | a person's undo | asks for an approval | approves the plan |
 //! | failover | holds it under a throttle, unless the old leader has crashed | with a demotion |
 //! | failover | asks for an approval, if the old leader runs but does not copy | approves the plan |
-//! | taking a trial back | nothing, because writes have stopped already | |
 //!
 //! The planner leaves partitions with a throttled or stalled follower out of a failover, so that
 //! they do not delay the rest.
@@ -127,8 +126,9 @@ fn blocking_followers(
 ) -> impl Iterator<Item = BlockingFollowers> {
     let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let check = CopyCheck::new(context.snapshot, &failed);
-    // The broker on trial follows again if Tanist takes the partition back, which never waits.
-    let may_be_taken_back = matches!(plan.origin, Origin::Failback { .. });
+    // If the broker fails its trial, another failover makes it a follower again. So it must be able
+    // to copy too, or that failover would have to wait.
+    let may_follow_again = matches!(plan.origin, Origin::Failback { .. });
 
     let mut by_cause: BTreeMap<CopyObstacle, BTreeSet<BrokerId>> = BTreeMap::new();
     // After a removal from the ISR, the old leader is no follower.
@@ -142,7 +142,7 @@ fn blocking_followers(
             continue;
         };
 
-        let leader = (!may_be_taken_back).then_some(election.new_leader);
+        let leader = (!may_follow_again).then_some(election.new_leader);
         for (broker, cause) in check.obstacles(&id, partition, leader) {
             if election.new_replicas.contains(&broker) {
                 by_cause.entry(cause).or_default().insert(broker);

@@ -118,10 +118,10 @@ pub struct Repair {
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
-    /// Whether followers did not copy from the broker in its last trial. The failback then waits
-    /// until they do, or until a person starts it again.
+    /// The broker's last trial, if its followers did not copy. The failback then waits until they
+    /// do, or until a person starts it again.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub has_failed_trial: bool,
+    pub failed_trial: Option<Trial>,
 }
 
 /// Whether and how the changes of a failover were undone.
@@ -168,6 +168,7 @@ pub enum Phase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trial {
     pub partition: PartitionId,
+    pub began_at: LogTime,
     /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
     /// stay behind.
     pub needs_copy: bool,
@@ -279,6 +280,14 @@ impl BrokerRecord {
     /// Returns whether the broker's trial has begun, and has no result yet.
     pub fn is_on_trial(&self) -> bool {
         matches!(self.phase(), Some(Phase::OnTrial(_)))
+    }
+
+    /// Returns the trial that the broker has not passed: one that still runs, or has failed.
+    pub fn unpassed_trial(&self) -> Option<&Trial> {
+        match self.phase() {
+            Some(Phase::OnTrial(trial)) => Some(trial),
+            _ => self.repair.failed_trial.as_ref(),
+        }
     }
 }
 

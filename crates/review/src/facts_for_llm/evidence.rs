@@ -149,7 +149,7 @@ fn outage_text(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
         sentences::past_problem(outage.cause, broker)
     );
     let record = snapshot.constraints.brokers.get(&broker)?;
-    if record.repair.has_failed_trial {
+    if record.repair.failed_trial.is_some() {
         text += " It has failed its last trial.";
     }
     Some(text)
