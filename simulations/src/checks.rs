@@ -477,6 +477,7 @@ pub(crate) struct Checks {
     trio_health: TrioHealth,
     schedule: schedule::CheckSchedule,
     deleted_records: deleted_records::DeletedRecords,
+    wrong_choices: chosen_leaders::WrongChoices,
     lost_ranges_checked: usize,
     consumer_losses_checked: usize,
     recoveries: recovery::Recoveries,

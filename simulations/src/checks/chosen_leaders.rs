@@ -1,9 +1,12 @@
 //! Checks that a failover elects a follower that has the records (S19).
 
-use tanist_model::audit::record::Record;
-use tanist_model::failover::plan::{Candidate, LeaderChoice, LogEndsAge, Plan};
+use std::collections::BTreeMap;
+
+use tanist_model::basics::ids::{NodeId, PartitionId};
+use tanist_model::failover::plan::{Candidate, LeaderChoice, LogEndsAge, Plan, PlanDigest, Step};
 use tanist_model::failover::snapshot::Snapshot;
 
+use super::kafka_requests::{SentRequest, new_leaders};
 use super::{Checks, Scene, Violation};
 
 /// The noise that docs/reference/scores.md promises: this share of a second's traffic, or this many
@@ -11,15 +14,23 @@ use super::{Checks, Scene, Violation};
 const NOISE_DIVISOR: u64 = 10;
 const NOISE_RECORDS_MIN: u64 = 100;
 
+/// The partitions for which a committed plan has chosen a follower that lacks records, with the
+/// description of the violation.
+pub(super) type WrongChoices = BTreeMap<(PlanDigest, PartitionId), String>;
+
 impl Checks {
-    /// Compares the true logs of the followers at the moment when a plan is committed.
-    pub(super) fn check_chosen_logs(
+    /// Compares the true logs of the followers at the moment when a plan is committed. A wrong choice
+    /// counts only once it is sent, because the guard reads the logs again before a step.
+    pub(super) fn note_chosen_logs(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        digest: PlanDigest,
         snapshot: &Snapshot,
         plan: &Plan,
-    ) -> Result<(), Violation> {
+    ) {
+        self.wrong_choices
+            .retain(|(earlier, _), _| *earlier != digest);
+
         let truth = scene.kafka.truth();
         for choice in &plan.choices {
             let (Some(chosen), Some(LogEndsAge::Fresh)) = (choice.chosen, choice.log_ends) else {
@@ -43,9 +54,23 @@ impl Checks {
                             truth.partition_name(id),
                             rival.broker
                         );
-                        scene.fail("S19", Some(record.written_by), what)?;
+                        self.wrong_choices.insert((digest, id), what);
                     }
                 }
+            }
+        }
+    }
+
+    pub(super) fn check_sent_choices(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        sent: SentRequest<'_>,
+        step: &Step,
+    ) -> Result<(), Violation> {
+        for (id, _) in new_leaders(sent.request, Some(step)) {
+            if let Some(what) = self.wrong_choices.remove(&(sent.permit.digest, id)) {
+                scene.fail("S19", Some(node), what)?;
             }
         }
         Ok(())

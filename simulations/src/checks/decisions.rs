@@ -151,7 +151,8 @@ impl Checks {
 
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
-        self.check_chosen_logs(scene, record, &decision.snapshot, plan)?;
+        let digest = decision.plan_digest.unwrap_or_default();
+        self.note_chosen_logs(scene, digest, &decision.snapshot, plan);
         for (broker, kind) in plan.failed_brokers() {
             // The leader of a stuck partition can be healthy, but the outage must be real.
             let ends_stuck_writes = is_remedy_for_stuck_writes(kind, broker, &decision.snapshot)

@@ -44,6 +44,7 @@ impl Checks {
             .iter()
             .find(|step| step.number == sent.step);
         if let Some(step) = step {
+            self.check_sent_choices(scene, node, sent, step)?;
             self.note_elections(scene, node, sent, step);
         }
         if let Some(Action::Change(change)) = step.map(|step| &step.action) {
