@@ -437,7 +437,7 @@ impl PlanExecution {
         }
 
         if self.gap_read.is_none() {
-            self.gap_read = GapRead::begin(context, &self.plan, step);
+            self.gap_read = GapRead::begin(context, &self.plan, step, &self.gap_budget);
             if self.gap_read.is_some() {
                 self.phase = ExecutionPhase::ReadingGaps;
                 return None;

@@ -176,6 +176,11 @@ impl GapBudget {
         objection
     }
 
+    /// Returns whether a person has lifted the limit for this plan.
+    pub fn is_loss_approved(&self) -> bool {
+        self.approved == Some(CopyObstacle::Gap)
+    }
+
     /// Returns how much of the limit the steps of this plan have used.
     pub fn used(&self) -> u64 {
         self.excess_by_step

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::StepContext;
 use crate::event::Effect;
+use tanist_failover::guard::GapBudget;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeKind, ProbeRequest};
@@ -15,11 +16,18 @@ pub(super) struct GapRead {
     pub(super) began_at: Timestamp,
     /// Each partition with its old and its new leader.
     elections: Vec<(PartitionId, BrokerId, BrokerId)>,
+    /// The whole ISRs, if a person has accepted a loss. Another follower may have caught up since.
+    rivals: Vec<(PartitionId, BrokerId)>,
 }
 
 impl GapRead {
     /// Asks the ISRs. Returns `None` if the step replaces no such leader.
-    pub(super) fn begin(context: &mut StepContext<'_>, plan: &Plan, step: &Step) -> Option<Self> {
+    pub(super) fn begin(
+        context: &mut StepContext<'_>,
+        plan: &Plan,
+        step: &Step,
+        budget: &GapBudget,
+    ) -> Option<Self> {
         let lacks_followers = plan
             .failed_brokers()
             .any(|(_, kind)| kind.lacks_followers());
@@ -29,6 +37,7 @@ impl GapRead {
 
         let topology = context.topology()?;
         let mut elections = Vec::new();
+        let mut rivals = Vec::new();
         let mut sample: BTreeMap<BrokerId, BTreeSet<PartitionId>> = BTreeMap::new();
         for election in step.elections(topology) {
             let id = election.partition;
@@ -38,6 +47,9 @@ impl GapRead {
                 elections.push((id, leader, election.new_leader));
                 for member in &partition.isr {
                     sample.entry(*member).or_default().insert(id);
+                    if lacks_followers && budget.is_loss_approved() {
+                        rivals.push((id, *member));
+                    }
                 }
             }
         }
@@ -51,11 +63,12 @@ impl GapRead {
         Some(Self {
             began_at: context.now.at,
             elections,
+            rivals,
         })
     }
 
-    /// Returns whether the old and the new leaders have answered, or are not worth waiting for.
-    /// People move leadership away from slow brokers, so these get some seconds.
+    /// Returns whether the old and the new leaders and their rivals have answered, or are not worth
+    /// waiting for. People move leadership away from slow brokers, so these get some seconds.
     pub(super) fn has_ended(&self, context: &StepContext<'_>) -> bool {
         if context.now.at.since(self.began_at) >= LOG_END_INTERVAL {
             return true;
@@ -67,6 +80,7 @@ impl GapRead {
         self.elections
             .iter()
             .flat_map(|&(id, old_leader, new_leader)| [(id, old_leader), (id, new_leader)])
+            .chain(self.rivals.iter().copied())
             .all(|(id, broker)| {
                 self.has_answer(context, &id, broker)
                     || unreachable.contains(&broker)

@@ -17,13 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use crate::timing::FENCED_WITHIN;
-use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::ClientTraffic;
-use tanist_model::failover::plan::{Action, Origin, Plan, Step};
+use tanist_model::failover::plan::{Action, Candidate, Origin, Plan, Step};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 
@@ -100,6 +100,8 @@ pub(super) struct PlanGaps {
     unread_leaders: BTreeSet<BrokerId>,
     /// A leader about which more will be known in some seconds.
     awaited_leader: Option<BrokerId>,
+    /// What new leaders lack although another follower has caught up with their cut-off leader.
+    overtaken: Total,
 }
 
 impl PlanGaps {
@@ -144,6 +146,18 @@ impl PlanGaps {
                     if reading.is_none() && !is_unread && !can_wait && next_step.is_none() =>
                 {
                     gaps.awaited_leader = Some(leader);
+                }
+                OldLeader::LacksFollowers
+                    if next_step.is_some()
+                        && has_rival_caught_up(
+                            &election.partition,
+                            leader,
+                            follower,
+                            plan,
+                            context,
+                        ) =>
+                {
+                    gaps.overtaken.add(gap.records, gap, follower);
                 }
                 OldLeader::NewlyUnreachable => {
                     gaps.likely
@@ -205,7 +219,15 @@ impl PlanGaps {
             }))
         };
 
-        if is_accepted(CopyObstacle::Gap) {
+        // The network may have been repaired while the plan waited. A person has accepted the loss of
+        // records that no follower had, and not of those that another choice would now keep.
+        if self.overtaken.exceeds_limit() {
+            wait_for(
+                CopyObstacle::Gap,
+                self.overtaken.followers,
+                Some(self.overtaken.records),
+            )
+        } else if is_accepted(CopyObstacle::Gap) {
             None
         } else if self.known.exceeds_limit() {
             wait_for(
@@ -219,6 +241,38 @@ impl PlanGaps {
             self.awaited_leader.map(Objection::GapUnknown)
         }
     }
+}
+
+/// Returns whether a follower that the plan could have chosen instead is within the limit of its
+/// partition.
+fn has_rival_caught_up(
+    id: &PartitionId,
+    leader: BrokerId,
+    chosen: BrokerId,
+    plan: &Plan,
+    context: &GuardContext<'_>,
+) -> bool {
+    let Some(choice) = plan
+        .choices
+        .iter()
+        .find(|choice| choice.partitions.contains(id))
+    else {
+        return false;
+    };
+    let Some(winner) = choice.candidate(chosen).and_then(Candidate::score) else {
+        return false;
+    };
+
+    choice
+        .candidates
+        .iter()
+        .filter(|rival| {
+            rival
+                .score()
+                .is_some_and(|own| own.standing() <= winner.standing())
+        })
+        .filter_map(|rival| context.snapshot.gap(id, leader, rival.broker))
+        .any(|gap| gap.records <= gap.limit_records)
 }
 
 /// Returns how much of the limit the earlier plans of the same failover, failback or change have
