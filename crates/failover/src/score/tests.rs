@@ -90,12 +90,7 @@ fn what_comes_before_lag_is_recorded_with_its_cost() {
         all_nodes("sees b4 refused 100ms")
     );
 
-    for reason in [
-        "policy prefer b2\n",
-        "policy never b3\n",
-        "suspected b3\n",
-        &failing_rack,
-    ] {
+    for reason in ["policy never b3\n", "suspected b3\n", &failing_rack] {
         let extra = format!("{B2_LAGS}{reason}");
         let cost: u64 = choices(&extra)
             .iter()
@@ -104,6 +99,17 @@ fn what_comes_before_lag_is_recorded_with_its_cost() {
 
         assert_eq!(shares(&extra), [6, 0], "{reason}");
         assert_eq!(cost, 6 * 1280, "{reason}");
+    }
+}
+
+#[test]
+fn lag_comes_before_the_preference_of_a_person() {
+    for preference in ["policy prefer b2\n", "policy prefer_not b3\n"] {
+        assert_eq!(
+            shares(&format!("{B2_LAGS}{preference}")),
+            [0, 6],
+            "{preference}"
+        );
     }
 }
 
