@@ -197,12 +197,14 @@ pub(crate) async fn trial_with_late_followers_keeps_its_partition(testbed: &Auto
     testbed.await_calm().await;
 
     let records = testbed.records(1, &loaded).await;
-    let moves_away = intents(&records)
+    let plans_away = intents(&records)
         .iter()
-        .flat_map(|intent| intent.plan.elections())
-        .filter(|moved| moved.leader == Some(VICTIM))
+        .filter(|intent| {
+            let mut elections = intent.plan.elections();
+            elections.any(|moved| moved.leader == Some(VICTIM))
+        })
         .count();
-    assert_eq!(moves_away, 1, "only the crash moves the partition away");
+    assert_eq!(plans_away, 1, "only the crash moves partitions away");
     assert!(lost_since(testbed, "trial", producer, first_record).await < LAG_RECORDS / 5);
     testbed.end(loaded).await;
 }
