@@ -104,7 +104,7 @@ fn what_comes_before_lag_is_recorded_with_its_cost() {
 
 #[test]
 fn lag_comes_before_the_preference_of_a_person() {
-    for preference in ["policy prefer b2\n", "policy prefer_not b3\n"] {
+    for preference in ["policy prefer b2\n", "demoted b3 inc-3 10s\n"] {
         assert_eq!(
             shares(&format!("{B2_LAGS}{preference}")),
             [0, 6],
