@@ -434,6 +434,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         unknown_gaps: snapshot.unknown_gaps.clone(),
         records_in_per_sec: snapshot.records_in_per_sec.for_partitions(&partitions),
         bytes_in_per_sec: snapshot.bytes_in_per_sec.for_partitions(&partitions),
+        transaction_log_bytes: snapshot.transaction_log_bytes.for_partitions(&partitions),
         reassigning: partitions
             .intersection(&snapshot.reassigning)
             .copied()

@@ -205,6 +205,7 @@ impl SnapshotBuilder {
             bytes_in_per_sec: PerReplica::default(),
             reassigning: BTreeSet::new(),
             cordoned: BTreeSet::new(),
+            transaction_log_bytes: PerReplica::default(),
             known_directories: BTreeMap::new(),
             untested_releases: BTreeSet::new(),
             just_unfenced: BTreeSet::new(),

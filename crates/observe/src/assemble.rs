@@ -25,7 +25,7 @@ use tanist_model::failover::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
 };
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::topology::{PartitionSet, TRANSACTIONS_TOPIC, Topology};
 
 /// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy
 /// machine.
@@ -93,6 +93,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         unknown_gaps: PartitionSet::default(),
         records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
+        transaction_log_bytes: transaction_log_bytes(readings),
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
         just_unfenced: BTreeSet::new(),
@@ -305,6 +306,27 @@ fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
         }
     }
     loads
+}
+
+fn transaction_log_bytes(readings: &Readings) -> PerReplica<u64> {
+    let Some(current) = &readings.topology else {
+        return PerReplica::default();
+    };
+    let mut topics = current.topology.topics.iter();
+    let Some((topic, _)) = topics.find(|(_, topic)| topic.name == TRANSACTIONS_TOPIC) else {
+        return PerReplica::default();
+    };
+
+    let mut sizes = Vec::new();
+    for (id, partition) in current.topology.partitions_of(*topic) {
+        for broker in &partition.replicas {
+            let dirs = readings.log_dirs.get(broker);
+            if let Some(bytes) = dirs.and_then(|dirs| dirs.replica_bytes(&id)) {
+                sizes.push((id, *broker, bytes));
+            }
+        }
+    }
+    sizes.into_iter().collect()
 }
 
 fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet>> {

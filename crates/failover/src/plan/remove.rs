@@ -12,6 +12,7 @@ use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
 use crate::copy_check::CopyCheck;
 use crate::policy::Policy;
+use crate::timing::{COPIED_WITHIN, REPLICA_LAG_TIME_MAX};
 use crate::votes::{catch_up, caught_up_since_failure, count_votes, is_lagging};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -21,7 +22,11 @@ use tanist_model::failover::fast_failover::{FastFailover, LeftInIsr, NoFastFailo
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::kafka::topology::{BrokerState, PartitionSet, PartitionWithTopic};
+
+/// A transaction coordinator loads about 50 MB a second, as measured on two cores.
+const LOADED_BYTES_PER_MS: u128 = 50_000;
 
 /// What becomes of the ISRs that the failed brokers share with others.
 pub(super) struct Removals<'a> {
@@ -78,6 +83,7 @@ pub(super) fn removals<'a>(
         .filter(|broker| count_votes(*broker, snapshot, policy).is_only_silent())
         .collect();
 
+    let slow_reloads = slow_reloads(failed, finding, snapshot, policy);
     let copy_check = CopyCheck::new(snapshot, failed);
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
@@ -135,6 +141,8 @@ pub(super) fn removals<'a>(
         // woken up and has all records. Kafka alone keeps it in the ISR through a short pause.
         let gives_up_other_copy = partition.isr.len() == 2 && only_silent.contains(&broker);
 
+        let reloads_slowly = slow_reloads.contains(id);
+
         let objection = if for_all.is_some() {
             for_all
         } else if left_during_pause.contains(id) {
@@ -146,6 +154,7 @@ pub(super) fn removals<'a>(
                 .or(gives_up_other_copy.then_some(NoFastFailover::OnlyOtherCopy))
                 .or(is_throttled.then_some(NoFastFailover::ThrottleExhausted))
                 .or(delays_return.then_some(NoFastFailover::ThrottledReturn))
+                .or(reloads_slowly.then_some(NoFastFailover::CoordinatorWouldReload))
         };
         if objection.is_none()
             && let Some(leader) = leader
@@ -165,6 +174,54 @@ pub(super) fn removals<'a>(
         removals,
         left_in_isr: left_in_isr.collect(),
     }
+}
+
+/// Returns the partitions of `__transaction_state` whose healthy leaders would serve transactions
+/// sooner if Kafka itself removed the failed follower.
+///
+/// The request begins a new leader epoch, and Kafka's own removal does not. In a new epoch, a
+/// transaction coordinator loads each partition from its disk again, one after the other. Group
+/// coordinators do not. All partitions of a coordinator are left together: otherwise the next plan
+/// would take the rest, because it fits into the time.
+fn slow_reloads(
+    failed: &BTreeSet<BrokerId>,
+    finding: &Finding,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BTreeSet<PartitionId> {
+    if snapshot.transaction_log_bytes.is_empty() {
+        return BTreeSet::new();
+    }
+
+    let mut by_coordinator: BTreeMap<BrokerId, Vec<(PartitionId, u64)>> = BTreeMap::new();
+    for (id, partition) in &snapshot.topology.partitions {
+        let sizes = snapshot.transaction_log_bytes.replica_values(*id);
+        if let Some(bytes) = sizes.map(|(_, bytes)| bytes).max()
+            && let Some(leader) = partition.leader
+            && !failed.contains(&leader)
+            && partition.isr.iter().any(|member| failed.contains(member))
+        {
+            by_coordinator.entry(leader).or_default().push((*id, bytes));
+        }
+    }
+
+    let kafka_needs = if count_votes(finding.broker, snapshot, policy).confirmed_unreachable() {
+        DEFAULT_SESSION_TIMEOUT
+            .saturating_sub(finding.unreachable_for)
+            .max(COPIED_WITHIN)
+    } else {
+        REPLICA_LAG_TIME_MAX
+    };
+    let bytes_max = kafka_needs.as_millis() * LOADED_BYTES_PER_MS;
+
+    let mut slow = BTreeSet::new();
+    for logs in by_coordinator.into_values() {
+        let bytes: u128 = logs.iter().map(|(_, bytes)| u128::from(*bytes)).sum();
+        if bytes > bytes_max {
+            slow.extend(logs.into_iter().map(|(id, _)| id));
+        }
+    }
+    slow
 }
 
 /// A follower that is only unreachable, or only lags in the metadata log, may still copy.

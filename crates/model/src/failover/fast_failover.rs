@@ -129,6 +129,9 @@ pub enum NoFastFailover {
     ThrottleExhausted,
     /// The broker may recover before Kafka drops it, and a throttle would delay its return.
     ThrottledReturn,
+    /// In the new leader epoch, a healthy transaction coordinator would load its logs again. That
+    /// would take longer than Kafka needs to remove the broker.
+    CoordinatorWouldReload,
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
     /// The broker is only silent and may be pausing, and the ISR would shrink to one member.

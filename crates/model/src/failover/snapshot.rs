@@ -65,6 +65,10 @@ pub struct Snapshot {
     /// Replicas that did not grow are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub bytes_in_per_sec: PerReplica<u64>,
+    /// The sizes of the replicas of `__transaction_state`. Those that are newer than their broker's
+    /// last reading are missing.
+    #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
+    pub transaction_log_bytes: PerReplica<u64>,
     /// Partitions that are being reassigned, from `ListPartitionReassignments`.
     pub reassigning: BTreeSet<PartitionId>,
     /// Brokers whose log directories are all cordoned (KIP-1066). They must not lead, and no

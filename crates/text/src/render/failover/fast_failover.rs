@@ -45,6 +45,9 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
         NoFastFailover::ThrottledReturn => {
             "a replication throttle could delay the broker's return to the ISR"
         }
+        NoFastFailover::CoordinatorWouldReload => {
+            "transaction coordinators would need longer than that to load __transaction_state again"
+        }
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
         NoFastFailover::OnlyOtherCopy => {
             "the broker may only be pausing, and a single in-sync replica would be left"
