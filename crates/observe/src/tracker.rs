@@ -537,6 +537,13 @@ impl BrokerTracker {
         self.metadata_lags.reading_count()
     }
 
+    /// Returns whether the broker's metadata lag covers all records that were written before `time`.
+    pub fn knows_metadata_lag_at(&self, broker: BrokerId, time: Timestamp) -> bool {
+        self.metadata_lags
+            .judged_until(broker)
+            .is_some_and(|until| until >= time)
+    }
+
     /// Returns the newest metadata, log ends and settings that this node has read.
     pub fn readings(&self) -> &Readings {
         &self.readings

@@ -131,6 +131,30 @@ pub(crate) async fn person_who_insists_is_told_the_loss(testbed: &AutoTestbed) {
     testbed.end(loaded).await;
 }
 
+/// b1 would not learn of an election, and would acknowledge records until its repair. The person is
+/// faster than the finding `MetadataLagging`.
+pub(crate) async fn manual_failover_waits_for_the_leaders_metadata(testbed: &AutoTestbed) {
+    let [one, other] = BatchLoad::FOLLOWERS;
+    let beside = TopicPlan::led_by("beside-metadata", one, 1, &[other]);
+    let loaded = testbed.load_topic_as_planned(beside).await;
+    let producer = start_acks_one(testbed, "metadata", &[one, other]).await;
+
+    let (freeze, _) = inject(testbed, "controller-freeze b1");
+    await_more_records(&producer, RECORDS_PER_S as usize).await;
+    let (held, ()) = tokio::join!(testbed.trio.run_command(1, &["failover", "b1"]), async {
+        await_more_records(&producer, LAG_RECORDS).await;
+        testbed.cluster.heal(&freeze).unwrap();
+    });
+    println!("{}", held.unwrap().stdout);
+
+    await_other_leader(testbed, "metadata", VICTIM).await;
+    assert!(lost_since(testbed, "metadata", producer, 0).await < LAG_RECORDS / 5);
+
+    testbed.says(&["failback", "b1"]).await;
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+}
+
 /// Tanist is paused until the failback is due, so that it begins while b1 lags.
 pub(crate) async fn failback_waits_until_the_broker_has_caught_up(testbed: &AutoTestbed) {
     let [one, other] = BatchLoad::FOLLOWERS;
@@ -189,10 +213,7 @@ pub(crate) async fn trial_with_late_followers_keeps_its_partition(testbed: &Auto
 
     // The crash and the election may have lost earlier records.
     let first_record = producer.acknowledged_min();
-    until("records that only b1 has", async || {
-        (producer.acknowledged_min() >= first_record + LAG_RECORDS).then_some(())
-    })
-    .await;
+    await_more_records(&producer, LAG_RECORDS).await;
     testbed.cluster.heal(&freeze).unwrap();
     testbed.await_calm().await;
 
@@ -239,12 +260,16 @@ async fn start_acks_one(testbed: &AutoTestbed, topic: &str, followers: &[BrokerI
 
 async fn fall_behind(testbed: &AutoTestbed, follower: BrokerId, producer: &Producers) -> Fault {
     let (freeze, _) = inject(testbed, &format!("fetch-freeze {follower}"));
-    let enough = producer.acknowledged_min() + LAG_RECORDS;
-    until("the follower to lag", async || {
+    await_more_records(producer, LAG_RECORDS).await;
+    freeze
+}
+
+async fn await_more_records(producer: &Producers, count: usize) {
+    let enough = producer.acknowledged_min() + count;
+    until("more acknowledged records", async || {
         (producer.acknowledged_min() >= enough).then_some(())
     })
     .await;
-    freeze
 }
 
 async fn await_other_leader(testbed: &AutoTestbed, topic: &str, old: BrokerId) -> BrokerId {
@@ -267,11 +292,7 @@ async fn lost_since(
     first: usize,
 ) -> usize {
     // A consumer reads only what the followers have copied from the new leader.
-    let enough = producer.acknowledged_min() + LAG_RECORDS;
-    until("more writes", async || {
-        (producer.acknowledged_min() >= enough).then_some(())
-    })
-    .await;
+    await_more_records(&producer, LAG_RECORDS).await;
 
     let written = producer.stop().unwrap().remove(0).acknowledged;
     let written = written.into_iter().skip(first).collect();

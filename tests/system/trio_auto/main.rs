@@ -113,6 +113,7 @@ const LAG: Group = Group {
         case!(lag::b3_lags_so_b2_leads_everything),
         case!(lag::healthy_followers_share_bursty_partitions),
         case!(lag::manual_failover_avoids_the_lagging_follower),
+        case!(lag::manual_failover_waits_for_the_leaders_metadata),
         case!(lag::person_who_insists_is_told_the_loss),
         case!(lag::failback_waits_until_the_broker_has_caught_up),
         case!(lag::trial_with_late_followers_keeps_its_partition),

@@ -1,5 +1,6 @@
 //! Reads the log ends of a step's partitions just before it replaces leaders that still take
-//! records. A follower can have fallen behind since the regular readings.
+//! records. A follower can have fallen behind since the regular readings. Before a planned move, it
+//! also reads whether these leaders have the newest metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,8 @@ pub(super) struct GapRead {
     elections: Vec<(PartitionId, BrokerId, BrokerId)>,
     /// The whole ISRs, if a person has accepted a loss. Another follower may have caught up since.
     rivals: Vec<(PartitionId, BrokerId)>,
+    /// The old leaders whose metadata lag is read too.
+    lag_wanted: BTreeSet<BrokerId>,
 }
 
 impl GapRead {
@@ -60,10 +63,24 @@ impl GapRead {
         context
             .effects
             .push(Effect::Probe(ProbeRequest::Sample(sample)));
+
+        let mut lag_wanted = BTreeSet::new();
+        if plan.origin.can_wait() {
+            lag_wanted.extend(elections.iter().map(|(_, old_leader, _)| *old_leader));
+            let excluded = context
+                .observations
+                .tracker
+                .unhealthy_brokers(context.now.at);
+            context
+                .effects
+                .push(Effect::Probe(ProbeRequest::Quorum { excluded }));
+        }
+
         Some(Self {
             began_at: context.now.at,
             elections,
             rivals,
+            lag_wanted,
         })
     }
 
@@ -75,6 +92,11 @@ impl GapRead {
         }
 
         let tracker = &context.observations.tracker;
+        let knows_lag = |broker: &BrokerId| tracker.knows_metadata_lag_at(*broker, self.began_at);
+        if !self.lag_wanted.iter().all(knows_lag) {
+            return false;
+        }
+
         let errors = &tracker.readings().broker_probe_errors;
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
         self.elections

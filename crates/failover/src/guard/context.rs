@@ -168,6 +168,14 @@ impl GuardContext<'_> {
         lagging >= usize::from(self.votes_needed())
     }
 
+    /// Returns whether the broker had the newest metadata in the Raft leader's own reading. Only that
+    /// one is renewed just before a step.
+    pub(super) fn has_newest_metadata(&self, broker: BrokerId) -> bool {
+        let own = self.snapshot.reports.get(&self.snapshot.taken_by);
+        own.and_then(|received| received.report.brokers.get(&broker))
+            .is_some_and(|seen| seen.metadata_lag.state == MetadataLagState::CaughtUp)
+    }
+
     /// Returns `true` if a majority sees the broker lag, and Kafka has shown a node no sign of its
     /// life for this long. All nodes read that from the same controller.
     pub(super) fn has_stalled_for(&self, broker: BrokerId, span: Duration) -> bool {

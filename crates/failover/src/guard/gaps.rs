@@ -12,6 +12,10 @@
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
 //! the followers have caught up, or a person insists as in `copying`. The same holds if the old
 //! leader takes records but cannot be read.
+//!
+//! An old leader also acknowledges `acks=1` records until it learns of the election, and then
+//! deletes them. Nothing limits that time if it is cut off from the controllers. So all plans but
+//! failovers also wait while it lacks the newest metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,6 +102,7 @@ pub(super) struct PlanGaps {
     /// The lag behind leaders that are newly unreachable.
     likely: Total,
     unread_leaders: BTreeSet<BrokerId>,
+    leaders_without_metadata: BTreeSet<BrokerId>,
     /// A leader about which more will be known in some seconds.
     awaited_leader: Option<BrokerId>,
     /// What new leaders lack although another follower has caught up with their cut-off leader.
@@ -128,6 +133,11 @@ impl PlanGaps {
             let state = *leaders
                 .entry(leader)
                 .or_insert_with(|| old_leader(leader, plan, context));
+            let takes_records = matches!(state, OldLeader::Works | OldLeader::LacksFollowers);
+            if can_wait && takes_records && !context.has_newest_metadata(leader) {
+                gaps.leaders_without_metadata.insert(leader);
+            }
+
             match state {
                 OldLeader::Crashed => continue,
                 OldLeader::Works if is_unread => {
@@ -211,6 +221,9 @@ impl PlanGaps {
             Origin::Change { despite, .. } => despite.contains(&cause),
             _ => approved == Some(cause),
         };
+        // A plan is approved with one cause, and both of these mean a loss of unknown size.
+        let accepts_unknown_loss = is_accepted(CopyObstacle::UnreadLeader)
+            || is_accepted(CopyObstacle::LeaderLacksMetadata);
         let wait_for = |cause, brokers, records| {
             Some(Objection::CannotCopy(BlockingFollowers {
                 cause,
@@ -235,8 +248,14 @@ impl PlanGaps {
                 self.known.followers,
                 Some(self.known.records),
             )
-        } else if !self.unread_leaders.is_empty() && !is_accepted(CopyObstacle::UnreadLeader) {
+        } else if !self.unread_leaders.is_empty() && !accepts_unknown_loss {
             wait_for(CopyObstacle::UnreadLeader, self.unread_leaders, None)
+        } else if !self.leaders_without_metadata.is_empty() && !accepts_unknown_loss {
+            wait_for(
+                CopyObstacle::LeaderLacksMetadata,
+                self.leaders_without_metadata,
+                None,
+            )
         } else {
             self.awaited_leader.map(Objection::GapUnknown)
         }

@@ -33,6 +33,9 @@ pub enum CopyObstacle {
     Gap,
     /// It leads the partition now and may take records, but Tanist cannot read how many.
     UnreadLeader,
+    /// It leads the partition now, and is not known to have the newest metadata. Until it learns of
+    /// an election, it acknowledges `acks=1` records that it then deletes.
+    LeaderLacksMetadata,
 }
 
 /// Members of an ISR for which an election should wait, all for the same cause.
@@ -48,7 +51,10 @@ pub struct BlockingFollowers {
 impl BlockingFollowers {
     /// Returns whether the election could delete too many records, or an unknown number.
     pub fn has_gap(&self) -> bool {
-        matches!(self.cause, CopyObstacle::Gap | CopyObstacle::UnreadLeader)
+        matches!(
+            self.cause,
+            CopyObstacle::Gap | CopyObstacle::UnreadLeader | CopyObstacle::LeaderLacksMetadata
+        )
     }
 
     /// Returns all but the number of records, which changes with each reading.

@@ -60,6 +60,8 @@ struct BrokerPosition {
     metadata_lag: MetadataLag,
     /// The highest offset of the other brokers with which this broker has been compared.
     judged_offset: u64,
+    /// See [`MetadataLagTracker::judged_until`].
+    judged_until: Timestamp,
     unreachable: Option<UnreachableSince>,
     /// The broker's offset in the last reading that named it.
     offset: u64,
@@ -146,6 +148,12 @@ impl MetadataLagTracker {
                 tracked.compare(position, now.excluding(broker), others_earlier);
             }
             tracked.note_progress(at, position);
+
+            if position >= now.excluding(broker) {
+                tracked.judged_until = reading.sent_at;
+            } else if let Some(earlier) = earlier {
+                tracked.judged_until = earlier.at;
+            }
         }
     }
 
@@ -192,6 +200,12 @@ impl MetadataLagTracker {
 
     pub(super) fn reading_count(&self) -> usize {
         self.history.len()
+    }
+
+    /// Returns the time up to which the broker's lag covers all metadata records. A newer record may
+    /// still be in its grace period.
+    pub(super) fn judged_until(&self, broker: BrokerId) -> Option<Timestamp> {
+        Some(self.brokers.get(&broker)?.judged_until)
     }
 
     /// Returns the broker's metadata lag. Its state is unknown if the newest reading is too old.

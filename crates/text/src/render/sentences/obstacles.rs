@@ -377,6 +377,13 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
                 copy_obstacle(followers)
             );
         }
+        CopyObstacle::LeaderLacksMetadata => {
+            return format!(
+                "after an election, acks=1 records could be lost and acks=all writes could stop, \
+                 because {}: check its disk and its connection to the controllers",
+                copy_obstacle(followers)
+            );
+        }
         CopyObstacle::LeftIsrs => {
             format!("an election helps only while clients cannot use {brokers}")
         }
@@ -414,6 +421,9 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
             format!("{brokers} had fallen behind by {records}")
         }
         CopyObstacle::UnreadLeader => format!("Tanist cannot read the log ends of {brokers}"),
+        CopyObstacle::LeaderLacksMetadata => {
+            format!("{brokers} {does} not seem to follow Kafka's metadata log")
+        }
         CopyObstacle::Stalled => format!("{brokers} {does} not copy from several leaders"),
         CopyObstacle::LeftIsrs => format!("{brokers} {does} not seem to copy from other brokers"),
     }
