@@ -36,6 +36,8 @@ pub(super) struct DeletedRecords {
     /// What partitions have lost beyond their own limits.
     excess: BTreeMap<Operation, u64>,
     truncations_checked: usize,
+    /// Planned moves whose old leader will learn of them late.
+    unnoticed_moves: BTreeMap<PartitionId, UnnoticedMove>,
     /// The plans that people were asked about together with the loss.
     shown_plans: BTreeSet<PlanDigest>,
     accepted_plans: BTreeSet<PlanDigest>,
@@ -59,6 +61,14 @@ struct SentElection {
     new_leader: BrokerId,
     /// Tanist could know the records that had arrived by then.
     seen_until: Timestamp,
+}
+
+#[derive(Debug)]
+struct UnnoticedMove {
+    node: NodeId,
+    old_leader: BrokerId,
+    /// What old leaders had acknowledged after earlier elections.
+    earlier_records: u64,
 }
 
 impl DeletedRecords {
@@ -142,6 +152,21 @@ impl Checks {
                     seen_until,
                 };
                 elections.insert(id, election);
+
+                let is_cut_off = truth
+                    .not_reading_metadata_for(old_leader)
+                    .is_some_and(|span| {
+                        span >= scene.now.since(sent.step_started_at) + UNSEEN_BEFORE_STEP
+                    });
+                // A failover cannot wait for such a leader, which is a known limit.
+                if is_cut_off && permit.plan.origin.can_wait() {
+                    let moved = UnnoticedMove {
+                        node,
+                        old_leader,
+                        earlier_records: truth.acknowledged_after_election(id),
+                    };
+                    self.deleted_records.unnoticed_moves.insert(id, moved);
+                }
             }
         }
     }
@@ -180,6 +205,32 @@ impl Checks {
                 scene.fail("S21", Some(election.node), what)?;
             }
         }
+        self.check_unnoticed_moves(scene)
+    }
+
+    /// An old leader acknowledges `acks=1` records until it learns of a move, and then deletes them.
+    fn check_unnoticed_moves(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        let truth = scene.kafka.truth();
+        let moves = &mut self.deleted_records.unnoticed_moves;
+
+        let mut records = 0;
+        for (id, moved) in moves.iter() {
+            records += truth
+                .acknowledged_after_election(*id)
+                .saturating_sub(moved.earlier_records);
+            if records > EXCESS_RECORDS_MAX {
+                let what = format!(
+                    "{} has not learned of a planned move, and has acknowledged {records} acks=1 \
+                     records since",
+                    moved.old_leader
+                );
+                let node = moved.node;
+                moves.clear();
+                return scene.fail("S21", Some(node), what);
+            }
+        }
+
+        moves.retain(|_, moved| truth.not_reading_metadata_for(moved.old_leader).is_some());
         Ok(())
     }
 }

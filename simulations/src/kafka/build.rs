@@ -262,6 +262,7 @@ impl Kafka {
                 acknowledged_log: Log::default(),
                 unreplicated: Vec::new(),
                 lost_although_copied: 0,
+                acknowledged_after_election: 0,
                 records: BTreeMap::new(),
                 write_rate: super::spec::WriteRate::default(),
                 written_until: self.now,

@@ -126,11 +126,15 @@ impl Kafka {
         }
 
         let serving = self.writable_leader(partition);
+        let deposed = self.deposed_leader(partition);
         let accepts_acks_all =
             serving.is_some_and(|(leader, all)| all || self.accepts_acks_all(partition, leader));
         let late = serving
             .map(|(leader, _)| self.late_followers(partition, leader))
             .unwrap_or_default();
+        if let Some(deposed) = deposed {
+            self.acknowledge_after_election(index, deposed, span);
+        }
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
@@ -277,6 +281,34 @@ impl Kafka {
         partition: &Partition,
     ) -> Option<(BrokerId, LeaderEpoch)> {
         let leader = partition.state.leader?;
+        let epoch = self.acting_epoch(listener, partition, leader)?;
+        Some((leader, epoch))
+    }
+
+    /// Returns an old leader that still takes records from its connected clients, because it does
+    /// not read the metadata log. The model leaves out the moment that other leaders need.
+    fn deposed_leader(&self, partition: &Partition) -> Option<BrokerId> {
+        partition
+            .replicas
+            .iter()
+            .filter(|replica| replica.leader_state.is_some())
+            .map(|replica| replica.broker)
+            .filter(|id| partition.state.leader.is_some_and(|leader| leader != *id))
+            .find(|id| {
+                self.truth().not_reading_metadata_for(*id).is_some()
+                    && self
+                        .acting_epoch(Listener::Clients, partition, *id)
+                        .is_some()
+            })
+    }
+
+    /// Returns the epoch in which a broker believes that it leads, if it is reachable and works.
+    fn acting_epoch(
+        &self,
+        listener: Listener,
+        partition: &Partition,
+        leader: BrokerId,
+    ) -> Option<LeaderEpoch> {
         let link = self
             .network_paths
             .get(&NetworkPath::Broker(leader, listener))
@@ -285,7 +317,7 @@ impl Kafka {
         self.brokers.get(&leader).filter(works)?;
         let leading = partition.replica(leader)?.leader_state.as_ref()?;
 
-        (link == Connectivity::Open).then_some((leader, leading.epoch))
+        (link == Connectivity::Open).then_some(leading.epoch)
     }
 
     /// Returns whether the ISR that the leader knows is large enough.

@@ -236,6 +236,8 @@ pub(super) struct Partition {
     pub(super) unreplicated: Vec<UnreplicatedRange>,
     /// The lost `acks=1` records that a follower had copied.
     pub(super) lost_although_copied: u64,
+    /// The `acks=1` records that old leaders have acknowledged after another one was elected.
+    pub(super) acknowledged_after_election: u64,
     /// Single records from clients, by offset and leader epoch.
     pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,
     /// The rate at this moment. It is zero between two bursts.

@@ -225,6 +225,15 @@ impl Truth<'_> {
             .then(|| self.kafka.now.since(broker.last_metadata_fetch))
     }
 
+    /// Returns how many `acks=1` records old leaders of this partition have acknowledged after
+    /// another one was elected.
+    pub(crate) fn acknowledged_after_election(&self, id: PartitionId) -> u64 {
+        let index = self.kafka.catalogue.partitions.get(&id);
+        index
+            .and_then(|index| self.kafka.partition(*index))
+            .map_or(0, |partition| partition.acknowledged_after_election)
+    }
+
     /// Returns whether the broker was in the ISR, or the ISR was empty, at any time after `since`.
     /// This includes outdated metadata on other brokers, because Tanist may have read it there.
     ///

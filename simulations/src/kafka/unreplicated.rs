@@ -107,6 +107,28 @@ impl Kafka {
         }
     }
 
+    /// Lets an old leader acknowledge the `acks=1` records of this span. It deletes them when it
+    /// learns of the election.
+    pub(super) fn acknowledge_after_election(
+        &mut self,
+        index: PartitionIndex,
+        old_leader: BrokerId,
+        span: Duration,
+    ) {
+        let Some(partition) = self.partitions.get_mut(index.0) else {
+            return;
+        };
+
+        // The new leader's writes carry the fraction of a record forward.
+        let mut carried = partition.partial_records.1;
+        let records = whole_records(&mut carried, partition.write_rate.acks_one_per_s, span);
+        if let Some(replica) = partition.replica_mut(old_leader) {
+            replica.log.append(records);
+        }
+        partition.acknowledged_after_election += records;
+        self.lost_unreplicated = self.lost_unreplicated.saturating_add(records);
+    }
+
     /// Counts unreplicated records that are missing from the new leader's log.
     pub(super) fn count_lost_unreplicated(
         &mut self,
