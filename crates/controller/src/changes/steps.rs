@@ -400,6 +400,11 @@ pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> B
     }
 
     let mut failed = just_failed(context);
+    // A demotion is a person's failover, and is as urgent as Tanist's own.
+    if let ChangeRequest::Demote { brokers, .. } = &change.plan.request {
+        failed.retain(|broker| !brokers.contains(broker));
+    }
+
     // A lower minimum can end the outage, and cannot stop any writes. It does not wait for a broker
     // that Kafka has fenced and taken out of all ISRs, if all partitions have a leader.
     if let Some(topology) = context.topology()
