@@ -413,7 +413,7 @@ impl State {
                     pending.approvals.insert(by.clone());
                 }
             }
-            Body::Rejected { plan, .. } => self.reject_plan(record, *plan),
+            Body::Rejected { plan, .. } => self.reject_plan(*plan),
             Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
             Body::Paused { by, reason, .. } => {
                 self.operator_pause = Some(OperatorPause {
@@ -728,12 +728,12 @@ impl State {
         })
     }
 
-    fn reject_plan(&mut self, record: &Record, digest: PlanDigest) {
+    fn reject_plan(&mut self, digest: PlanDigest) {
         let Some(PendingApproval { plan, .. }) = self.pending_approvals.remove(&digest) else {
             return;
         };
 
-        self.note_rejection(&plan, record.at);
+        self.note_rejection(&plan);
     }
 
     fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {

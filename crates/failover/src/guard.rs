@@ -20,7 +20,7 @@ use self::context::{
 };
 use self::gaps::{GapRuling, PlanGaps};
 use super::policy::{Mode, Policy};
-use super::timing::{COPIED_WITHIN, FENCED_WITHIN};
+use super::timing::COPIED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangeStep;
@@ -30,7 +30,7 @@ use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ClientTraffic, ReadScope};
-use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Purpose, Step};
+use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::{Partition, PartitionSet};
@@ -576,24 +576,9 @@ fn check_origin(
 
 /// A person has answered for a broker, and not for one list of partitions. So a rejection also
 /// holds for a plan that differs, for example because a topic was deleted.
-///
-/// But the person could not know that the broker would become unreachable afterwards. Its failover
-/// is allowed again once that has lasted as long as Kafka waits for a silent broker.
 fn check_rejections(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    let snapshot = context.snapshot;
     for (broker, purpose) in plan.purposes() {
-        let Some(rejected_at) = snapshot.rejected_at(broker, purpose) else {
-            continue;
-        };
-
-        let has_failed_since = snapshot
-            .outage(broker)
-            .is_some_and(|outage| outage.failed_at > rejected_at);
-        let stays_unreachable = context
-            .unreachable_for(broker)
-            .is_some_and(|lasts| lasts >= FENCED_WITHIN);
-        let has_lapsed = purpose == Purpose::Failover && has_failed_since && stays_unreachable;
-        if !has_lapsed {
+        if context.snapshot.is_rejected(broker, purpose) {
             objections.insert(Objection::Rejected(broker, purpose));
         }
     }

@@ -85,7 +85,7 @@ fn can_share_plan(
     if !is_needed
         || finding.kind == FindingKind::SlowFollower
         || snapshot.constraints.maintenance.contains(&broker)
-        || snapshot.rejected_at(broker, Purpose::Failover).is_some()
+        || snapshot.is_rejected(broker, Purpose::Failover)
         || !health.of(finding.broker).fails_as(finding.kind)
     {
         return false;

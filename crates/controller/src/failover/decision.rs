@@ -220,9 +220,18 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
+        // The record of a new finding can end a rejection or a question about a gap. The guard has
+        // not seen that yet, so the decision is left to the round after that record.
+        let is_left_to_person = state
+            .repair(finding.broker)
+            .is_some_and(|repair| repair.fault_left_to_person.is_some());
+
         if !has_intent && self.health.of(finding.broker).has_failed_again {
             self.records
                 .write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
+            if is_left_to_person {
+                return self.withdraw_waiting_plans(id);
+            }
 
             // The new failure has attempts and a review of its own, but only once it is recorded.
             // Before that, the planner also takes a broker that leads nothing for one that has
@@ -246,11 +255,19 @@ impl DecisionContext<'_, '_> {
                 to: finding.clone(),
             };
             self.records.write(IncidentRef::Open(id), body);
+            if is_left_to_person {
+                return self.withdraw_waiting_plans(id);
+            }
         }
 
         if !has_intent && !self.predates_last_plan() {
             self.decide_on_finding(IncidentRef::Open(id), evaluated);
         }
+    }
+
+    fn withdraw_waiting_plans(&mut self, id: IncidentId) {
+        self.records
+            .withdraw_superseded(self.step.state, IncidentRef::Open(id), None);
     }
 
     fn decide_on_finding(&mut self, incident: IncidentRef, evaluated: &EvaluatedFinding) {

@@ -60,7 +60,10 @@ fn next_transition(
         return None;
     }
 
-    if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
+    if matches!(outage.phase, Phase::Evacuated | Phase::Isolated)
+        || record.isolation.is_some()
+        || record.awaits_end_of_finding()
+    {
         if round.health.of(broker).has_lost_followers {
             return None;
         }

@@ -15,6 +15,7 @@ use tanist_model::failover::broker_record::{
     BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
     Phase, Repair, Restored, Suspicion, Transition, Trial,
 };
+use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
@@ -152,7 +153,7 @@ impl State {
             return false;
         };
         if self.pending_plan_for(outage.incident).is_some()
-            || record.repair.rejections.contains_key(&Purpose::Failback)
+            || record.repair.rejections.contains(&Purpose::Failback)
         {
             return false;
         }
@@ -184,13 +185,24 @@ impl State {
             record.repair.began_at = at;
         }
 
+        // An unreachable broker fails again only after it has answered, or its process has changed.
+        // But the signs of a gray failure also begin anew with each pause or restart of a node.
+        if record.repair.fault_left_to_person.is_some_and(|fault| {
+            finding.kind.is_other_fault_than(fault)
+                || (fault.is_failure() && finding.kind.is_failure())
+        }) {
+            begin_other_fault(record, finding);
+        }
+
+        let gap = record.outage.as_mut();
+        let gap_left_to_person = gap.and_then(|outage| outage.gap_left_to_person.take());
         retire_outage(record);
         record.outage = Some(BrokerOutage {
             found_after: finding.unreachable_for,
+            gap_left_to_person,
             ..BrokerOutage::new(incident, finding.kind, at)
         });
         suspect(record, finding, at);
-        end_rejections_after_crash(record, finding);
     }
 
     pub(super) fn reclassify_outage(&mut self, finding: &Finding, at: LogTime) {
@@ -199,7 +211,11 @@ impl State {
         };
 
         suspect(record, finding, at);
-        end_rejections_after_crash(record, finding);
+        if let Some(fault) = record.repair.fault_left_to_person
+            && finding.kind.is_other_fault_than(fault)
+        {
+            begin_other_fault(record, finding);
+        }
 
         let Some(outage) = &mut record.outage else {
             return;
@@ -262,9 +278,9 @@ impl State {
         }
 
         match transition {
-            // Suspicions and an isolation survive a new failure, so they can end in other phases.
+            // Suspicions, an isolation and a fault that is left to a person can end in any phase.
             Transition::Cleared(_) => true,
-            Transition::Recovered => record.isolation.is_some(),
+            Transition::Recovered => record.isolation.is_some() || record.awaits_end_of_finding(),
             // A round records a new failure or its plan before the result of the trial.
             Transition::TrialAbandoned | Transition::TrialFailed => match outage.phase {
                 Phase::Confirmed => outage.failed_at == at,
@@ -285,7 +301,12 @@ impl State {
         };
 
         match transition {
-            Transition::Recovered => record.isolation = None,
+            Transition::Recovered => {
+                record.isolation = None;
+                if record.awaits_end_of_finding() {
+                    end_question(record);
+                }
+            }
             Transition::TrialFailed => {
                 record.repair.failed_trial = record.unpassed_trial().cloned();
                 record.suspicions.insert(Suspicion::FollowersCutOff, at);
@@ -294,9 +315,7 @@ impl State {
             Transition::Cleared(_) => {
                 record.suspicions.clear();
                 record.repair.failed_trial = None;
-                if let Some(outage) = &mut record.outage {
-                    outage.gap_left_to_person = None;
-                }
+                end_question(record);
             }
         }
 
@@ -373,12 +392,16 @@ impl State {
         }
     }
 
-    pub(super) fn note_rejection(&mut self, plan: &Plan, at: LogTime) {
+    pub(super) fn note_rejection(&mut self, plan: &Plan) {
         for (broker, purpose) in plan.purposes() {
             if let Some(record) = self.brokers.get_mut(&broker)
                 && record.outage.is_some()
             {
-                record.repair.rejections.insert(purpose, at);
+                record.repair.rejections.insert(purpose);
+                if purpose == Purpose::Failover {
+                    let failed = plan.failed_brokers().find(|(failed, _)| *failed == broker);
+                    record.repair.fault_left_to_person = failed.map(|(_, kind)| kind);
+                }
             }
         }
     }
@@ -413,6 +436,7 @@ impl State {
                 && (is_counted || outage.gap_left_to_person.is_none())
             {
                 outage.gap_left_to_person = Some(followers.clone());
+                record.repair.fault_left_to_person.get_or_insert(kind);
                 if is_counted && kind.lacks_followers() {
                     record
                         .suspicions
@@ -501,11 +525,7 @@ impl State {
             return;
         };
 
-        // The guard has let the plan pass, so a rejection of it has lapsed. An undo is a person's
-        // own failback, and Tanist must be free to finish what it leaves out.
-        for (_, purpose) in plan.purposes() {
-            record.repair.rejections.remove(&purpose);
-        }
+        // An undo is a person's own failback, and Tanist must be free to finish what it leaves out.
         if let Origin::Undo { .. } = plan.origin {
             record.repair.rejections.remove(&Purpose::Failback);
         }
@@ -518,7 +538,7 @@ impl State {
 
         if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
             outage.phase = Phase::Evacuated;
-            outage.gap_left_to_person = None;
+            end_question(record);
             record.cool_down = Some(CoolDown {
                 cause: kind,
                 until: cool_down_until,
@@ -724,11 +744,31 @@ fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
         .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
 }
 
-/// A rejection was about a broker that ran, so a crash ends it. Kafka would replace the broker in
-/// any case.
-fn end_rejections_after_crash(record: &mut BrokerRecord, finding: &Finding) {
-    if finding.kind == FindingKind::BrokerCrashed {
-        record.repair.rejections.clear();
+/// Ends the rejection of a failover, and the question about its gap.
+fn end_question(record: &mut BrokerRecord) {
+    record.repair.fault_left_to_person = None;
+    record.repair.rejections.remove(&Purpose::Failover);
+    if let Some(outage) = &mut record.outage {
+        outage.gap_left_to_person = None;
+    }
+}
+
+/// Lets another fault get a decision of its own.
+///
+/// The records of an earlier gap may still be only on this broker, and the new fault can keep Tanist
+/// from counting them. So that gap becomes unknown, which any reading of the broker settles.
+fn begin_other_fault(record: &mut BrokerRecord, finding: &Finding) {
+    let outage = record.outage.as_ref();
+    let had_gap = outage.is_some_and(|outage| outage.gap_left_to_person.is_some());
+    end_question(record);
+
+    if had_gap && let Some(outage) = &mut record.outage {
+        record.repair.fault_left_to_person = Some(finding.kind);
+        outage.gap_left_to_person = Some(BlockingFollowers {
+            cause: CopyObstacle::UnreadLeader,
+            brokers: [finding.broker].into(),
+            records: None,
+        });
     }
 }
 

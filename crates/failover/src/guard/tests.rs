@@ -10,7 +10,6 @@ use crate::plan::{plan_failback, plan_for, plan_isolation, plan_leader_moves};
 use crate::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
 use tanist_model::basics::risk::Risk;
-use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::failover::broker_record::BrokerOutage;
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
@@ -508,27 +507,19 @@ fn process_ended() {
 }
 
 #[test]
-fn rejection_holds_until_a_new_failure_lasts() {
-    let objections = |purpose, failed_at, unreachable_for: &str| {
-        let votes: String = (1..=3)
-            .map(|node| format!("n{node} sees b1 refused {unreachable_for}\n"))
-            .collect();
-        let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(&votes));
+fn rejection_holds_only_plans_with_its_purpose() {
+    let objections = |purpose| {
+        let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
         let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
-        record.outage = Some(BrokerOutage::new(
-            IncidentId(1),
-            finding.kind,
-            LogTime(failed_at),
-        ));
-        record.repair.rejections.insert(purpose, LogTime(5));
+        record.repair.rejections.insert(purpose);
         held(guard(&plan, Some(&finding), &snapshot, &policy))
     };
-    let rejected = [Objection::Rejected(BrokerId(1), Purpose::Failover)];
 
-    assert_eq!(objections(Purpose::Failover, 4, "20s"), rejected);
-    assert_eq!(objections(Purpose::Failover, 6, "9s"), rejected);
-    assert_eq!(objections(Purpose::Failover, 6, "10s"), []);
-    assert_eq!(objections(Purpose::Failback, 4, "1s"), []);
+    assert_eq!(
+        objections(Purpose::Failover),
+        [Objection::Rejected(BrokerId(1), Purpose::Failover)]
+    );
+    assert_eq!(objections(Purpose::Failback), []);
 }
 
 #[test]
@@ -565,7 +556,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::ReassignmentInProgress(_) => reassignment_in_progress,
         Objection::Maintenance(_) => maintenance,
         Objection::Paused => paused,
-        Objection::Rejected(..) => rejection_holds_until_a_new_failure_lasts,
+        Objection::Rejected(..) => rejection_holds_only_plans_with_its_purpose,
         Objection::Suspected(_) => suspected_leader_is_refused_if_another_can_lead,
         Objection::OnlyClosedConnections(_) => closed_connections_never_count_alone,
         Objection::ClientTrafficUnknown => unknown_client_traffic_does_not_count_as_none,

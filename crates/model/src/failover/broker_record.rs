@@ -4,7 +4,7 @@
 //! incident tells people the story of a failure, but decisions read this record.
 //! `docs/internals/controller.md` shows the phases in a diagram.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -111,9 +111,13 @@ pub struct Repair {
     pub began_at: LogTime,
     #[serde(default, skip_serializing_if = "is_default")]
     pub restored: Restored,
-    /// When a person has rejected a plan, by its purpose. A confirmed crash ends all rejections.
+    /// The purposes of the plans that a person has rejected.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rejections: BTreeMap<Purpose, LogTime>,
+    pub rejections: BTreeSet<Purpose>,
+    /// The fault whose failover a person has rejected, or was asked about because of a gap. The
+    /// rejection and the question end when this fault is over, or when another one begins.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fault_left_to_person: Option<FindingKind>,
     /// Whether a fast failover has removed replicas although Kafka answered it in time. This
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -275,6 +279,13 @@ impl BrokerRecord {
     /// Returns the phase of the broker's outage, or `None` if it has no outage.
     pub fn phase(&self) -> Option<&Phase> {
         self.outage.as_ref().map(|outage| &outage.phase)
+    }
+
+    /// Returns whether [`Repair::fault_left_to_person`] is over as soon as the broker has no finding.
+    /// If followers did not copy, it takes a [`Proof`].
+    pub fn awaits_end_of_finding(&self) -> bool {
+        let fault = self.repair.fault_left_to_person;
+        fault.is_some_and(|fault| !fault.lacks_followers())
     }
 
     /// Returns whether the broker's trial has begun, and has no result yet.

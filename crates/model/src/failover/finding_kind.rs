@@ -143,8 +143,59 @@ impl FindingKind {
         self.is_failure() || matches!(self, Self::BrokerShutDown | Self::BrokerRecovering)
     }
 
+    /// Returns `true` if a broker that had the fault `earlier` now needs a failover for another one.
+    /// Returns `false` if this kind can be a new name for that fault.
+    pub fn is_other_fault_than(self, earlier: Self) -> bool {
+        let can_be_renamed = |from: Self, to: Self| match from {
+            Self::LeaderUnreachable => to.is_failure() || to.hangs(),
+            // A broker whose disk hangs soon stops answering, too.
+            Self::DiskStalled => to.hangs(),
+            // A broker that is cut off from the others fails both as a leader and as a follower.
+            Self::FollowersCutOff | Self::WritesStuck | Self::SlowFollower => {
+                to.lacks_followers() || to == Self::SlowFollower
+            }
+            _ => to == from,
+        };
+
+        self.needs_failover() && !can_be_renamed(earlier, self) && !can_be_renamed(self, earlier)
+    }
+
     /// Returns the kind as one word, such as `LeaderUnreachable`.
     pub fn name(self) -> &'static str {
         self.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FindingKind::*;
+
+    #[test]
+    fn new_name_is_no_other_fault() {
+        for (earlier, now) in [
+            (FollowersCutOff, WritesStuck),
+            (SlowFollower, FollowersCutOff),
+            (DiskStalled, BrokerUnresponsive),
+            (BrokerUnresponsive, DiskStalled),
+            (LeaderUnreachable, BrokerCrashed),
+            (BrokerCrashed, BrokerCrashed),
+            (FollowersCutOff, MetadataLagging),
+            (DiskStalled, Unknown),
+        ] {
+            assert!(!now.is_other_fault_than(earlier), "{earlier} {now}");
+        }
+    }
+
+    #[test]
+    fn failure_of_another_part_is_another_fault() {
+        for (earlier, now) in [
+            (FollowersCutOff, DiskStalled),
+            (WritesStuck, LeaderUnreachable),
+            (DiskStalled, BrokerCrashed),
+            (DiskStalled, FollowersCutOff),
+            (ClientListenerUnreachable, BrokerUnresponsive),
+        ] {
+            assert!(now.is_other_fault_than(earlier), "{earlier} {now}");
+        }
     }
 }

@@ -184,11 +184,10 @@ impl Snapshot {
             .map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
     }
 
-    /// Returns when a person has rejected a plan with this purpose for the broker, in its open
-    /// incident.
-    pub fn rejected_at(&self, broker: BrokerId, purpose: Purpose) -> Option<LogTime> {
-        let record = self.constraints.brokers.get(&broker)?;
-        record.repair.rejections.get(&purpose).copied()
+    /// Returns whether a person's rejection holds back plans with this purpose for the broker.
+    pub fn is_rejected(&self, broker: BrokerId, purpose: Purpose) -> bool {
+        let record = self.constraints.brokers.get(&broker);
+        record.is_some_and(|record| record.repair.rejections.contains(&purpose))
     }
 
     /// Returns the broker whose outage an open incident is about.
