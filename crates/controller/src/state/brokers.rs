@@ -406,6 +406,16 @@ impl State {
         }
     }
 
+    /// A person who fails a broker over no longer objects to its failover. A demotion only moves
+    /// leaders, so Tanist must be free to take the broker out of the ISRs too.
+    pub(super) fn take_back_rejections(&mut self, demoted: &BTreeSet<BrokerId>) {
+        for broker in demoted {
+            if let Some(record) = self.brokers.get_mut(broker) {
+                record.repair.rejections.remove(&Purpose::Failover);
+            }
+        }
+    }
+
     /// A decision can have a newer finding than the outage.
     pub(super) fn note_finding_of(&mut self, decision: &Decision, at: LogTime) {
         let Some(finding) = &decision.finding else {

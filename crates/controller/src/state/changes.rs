@@ -128,7 +128,11 @@ impl State {
     pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
         let id = record.incident.map(ChangeId);
         let was_done = self.is_change_done(id);
+        let was_demoting = !self.running_demotion(id).is_empty();
         self.update_changes(record, change);
+        if !was_demoting {
+            self.take_back_rejections(&self.running_demotion(id));
+        }
 
         let has_begun = matches!(change, ChangeRecord::Began { .. });
         let has_finished = !was_done && self.is_change_done(id);
@@ -138,6 +142,17 @@ impl State {
             self.update_demotions(id, record);
             self.forget_replaced_orders(id);
         }
+    }
+
+    /// Returns the brokers of this change, if it is a demotion that may run.
+    fn running_demotion(&self, id: Option<ChangeId>) -> BTreeSet<BrokerId> {
+        if let Some(change) = id.and_then(|id| self.changes.get(&id))
+            && change.status == ChangeStatus::Running
+            && let ChangeRequest::Demote { brokers, .. } = &change.plan.request
+        {
+            return brokers.clone();
+        }
+        BTreeSet::new()
     }
 
     fn is_change_done(&self, id: Option<ChangeId>) -> bool {

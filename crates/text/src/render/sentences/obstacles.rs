@@ -102,7 +102,10 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
         Objection::Maintenance(broker) => format!("{broker} is in maintenance"),
         Objection::Paused => "Tanist is paused".to_owned(),
         Objection::Rejected(broker, Purpose::Failover) => {
-            format!("a person has rejected the failover of {broker}: repair the broker")
+            format!(
+                "a person has rejected the failover of {broker}: repair the broker, or run \
+                 `tanist failover {broker}` to take that back"
+            )
         }
         Objection::Rejected(broker, Purpose::Isolation) => {
             format!(
