@@ -148,7 +148,11 @@ pub const INVARIANTS: &[(&str, &str)] = &[
         "Tanist changes nothing while it is paused, without a majority, or on a broker in \
          maintenance",
     ),
-    ("S6", "no plan runs without the approvals that it needs"),
+    (
+        "S6",
+        "no plan runs without the approvals that it needs, and a rejected failover holds only for \
+         its fault",
+    ),
     (
         "S7",
         "all nodes have the same records and derive the same state from them",

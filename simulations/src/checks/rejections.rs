@@ -1,28 +1,34 @@
-//! Checks that Tanist does not do by itself what a person has rejected (S6).
+//! Checks that Tanist does not do by itself what a person has rejected, and that a rejected
+//! failover does not hold back that of another fault (S6).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::{Body, Record};
-use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::decision::DecidedAction;
-use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::broker_record::Transition;
+use tanist_model::failover::decision::{DecidedAction, Inaction};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest, Purpose};
+use tanist_model::failover::ruling::Objection;
 
 use super::{BrokerFault, Checks, Scene, Violation};
-use crate::kafka::fault::FaultKind;
-
-/// A broker that becomes unreachable after a rejection gets its failover after this time.
-const NEW_FAULT_MIN: Duration = Duration::from_secs(10);
 
 /// Tanist has found a fault after this time. Until then, a person can reject without knowing of it.
 const FOUND_WITHIN: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    /// What people were asked about with each plan.
-    questions: BTreeMap<PlanDigest, Vec<Question>>,
+    /// The plans that people were asked about.
+    plans: BTreeMap<PlanDigest, Plan>,
     rejected_at: BTreeMap<Question, Timestamp>,
+    /// The finding of each broker in the last rejected failover.
+    rejected_kinds: BTreeMap<BrokerId, FindingKind>,
+    /// The brokers of each requested demotion.
+    demotions: BTreeMap<Option<IncidentId>, BTreeSet<BrokerId>>,
 }
 
 /// Plans that ask the same question can have different partitions.
@@ -45,10 +51,24 @@ impl Checks {
 
         match &record.body {
             Body::Rejected { plan, .. } => {
-                for question in rejections.questions.remove(plan).unwrap_or_default() {
+                let Some(plan) = rejections.plans.remove(plan) else {
+                    return Ok(());
+                };
+                for question in questions_of(&plan) {
                     rejections.rejected_at.insert(question, scene.now);
                 }
+                if plan.isolated_broker().is_none() {
+                    rejections.rejected_kinds.extend(plan.failed_brokers());
+                }
             }
+            // The fault may have been that of another broker, so its end is not in this one's history.
+            Body::BrokerChanged {
+                broker,
+                transition: Transition::Recovered | Transition::Cleared(_),
+            } if !scene.fault_history.is_active(Some(*broker)) => {
+                rejections.rejected_at.remove(&Question::FailOver(*broker));
+            }
+            Body::Change(change) => rejections.note_change(record, change),
             Body::IncidentClosed { .. } => {
                 rejections
                     .rejected_at
@@ -58,9 +78,9 @@ impl Checks {
                 let (Some(plan), Some(digest)) = (&decision.plan, decision.plan_digest) else {
                     return Ok(());
                 };
-                match decision.verdict {
+                match &decision.verdict {
                     DecidedAction::AwaitApproval { .. } => {
-                        rejections.questions.insert(digest, questions_of(plan));
+                        rejections.plans.insert(digest, plan.clone());
                     }
                     // With an undo, a person takes the rejection of a failback back.
                     DecidedAction::Act { .. } if matches!(plan.origin, Origin::Undo { .. }) => {
@@ -69,6 +89,9 @@ impl Checks {
                         }
                     }
                     DecidedAction::Act { .. } => return rejections.check_plan(scene, record, plan),
+                    DecidedAction::DoNothing(Inaction::Held(objections)) => {
+                        return rejections.check_held_plan(scene, record, plan, objections);
+                    }
                     DecidedAction::WouldAct | DecidedAction::DoNothing(_) => {}
                 }
             }
@@ -79,19 +102,64 @@ impl Checks {
 }
 
 impl Rejections {
+    /// With a demotion, a person takes the rejection of a failover back.
+    fn note_change(&mut self, record: &Record, change: &ChangeRecord) {
+        let may_run = match change {
+            ChangeRecord::Requested {
+                plan,
+                approvals_needed,
+                ..
+            } => {
+                if let ChangeRequest::Demote { brokers, .. } = &plan.request {
+                    self.demotions.insert(record.incident, brokers.clone());
+                }
+                *approvals_needed == 0
+            }
+            ChangeRecord::Approved { .. } => true,
+            ChangeRecord::StatusChanged { status, .. } => *status == ChangeStatus::Running,
+            _ => false,
+        };
+
+        if may_run && let Some(brokers) = self.demotions.get(&record.incident) {
+            for broker in brokers {
+                self.rejected_at.remove(&Question::FailOver(*broker));
+            }
+        }
+    }
+
     fn check_plan(&self, scene: Scene<'_>, record: &Record, plan: &Plan) -> Result<(), Violation> {
         for question in questions_of(plan) {
             let Some(&rejected_at) = self.rejected_at.get(&question) else {
                 continue;
             };
 
-            let mut faults = scene.fault_history.of_brokers.iter();
-            let has_ended = faults.any(|fault| {
-                fault.broker == question.broker()
-                    && ends_rejection(question, fault, rejected_at, scene.now)
-            });
+            let has_ended = matches!(question, Question::FailOver(broker)
+                if have_faults_changed(broker, rejected_at, scene));
             if !has_ended {
                 let what = format!("a plan runs although a person has rejected {question:?}");
+                scene.fail("S6", Some(record.written_by), what)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Only some faults can be told apart for certain: a broker between which and the others no
+    /// records are copied still answers and has a working disk.
+    fn check_held_plan(
+        &self,
+        scene: Scene<'_>,
+        record: &Record,
+        plan: &Plan,
+        objections: &[Objection],
+    ) -> Result<(), Violation> {
+        let is_about_copying =
+            |kind: FindingKind| kind.is_gray() && kind != FindingKind::DiskStalled;
+        for (broker, kind) in plan.failed_brokers() {
+            if objections.contains(&Objection::Rejected(broker, Purpose::Failover))
+                && let Some(&rejected) = self.rejected_kinds.get(&broker)
+                && is_about_copying(rejected) != is_about_copying(kind)
+            {
+                let what = format!("a rejection for {rejected} holds back {kind} of {broker}");
                 scene.fail("S6", Some(record.written_by), what)?;
             }
         }
@@ -106,17 +174,21 @@ impl Question {
     }
 }
 
-fn ends_rejection(
-    question: Question,
-    fault: &BrokerFault,
-    rejected_at: Timestamp,
-    now: Timestamp,
-) -> bool {
-    let is_new = fault.began_at.plus(FOUND_WITHIN) > rejected_at;
-    let lasted = fault.ended_at.unwrap_or(now).since(fault.began_at);
-    let has_crashed = matches!(fault.kind, FaultKind::Kill | FaultKind::DiskFail);
-    let stays_unreachable = fault.stops_answers() && lasted >= NEW_FAULT_MIN;
-    is_new && (has_crashed || (stays_unreachable && matches!(question, Question::FailOver(_))))
+/// Returns whether a fault of the broker has ended since a rejection, or another one has begun.
+fn have_faults_changed(broker: BrokerId, rejected_at: Timestamp, scene: Scene<'_>) -> bool {
+    let known_until = rejected_at.minus(FOUND_WITHIN);
+    let all = scene.fault_history.of_brokers.iter();
+    let faults: Vec<&BrokerFault> = all
+        .filter(|fault| fault.broker == broker && fault.ended_at.is_none_or(|at| at > known_until))
+        .collect();
+
+    match faults.as_slice() {
+        // This is the rejected fault, however shortly before the rejection it has begun.
+        [only] if only.began_at <= rejected_at => only.ended_at.is_some(),
+        _ => faults
+            .iter()
+            .any(|fault| fault.ended_at.is_some() || fault.began_at > known_until),
+    }
 }
 
 /// Returns nothing for a plan that a person has asked for.
