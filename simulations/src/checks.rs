@@ -229,7 +229,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "L4",
         "the outcome of each plan is recorded within 60 s of its commit, and for a change within \
-         3 s",
+         3 s; an unanswered step of a change or a failback gives way to a failover",
     ),
     ("L5", "the original replica orders are restored"),
     (
@@ -467,6 +467,8 @@ pub(crate) struct Checks {
     open_intents: BTreeMap<PlanDigest, Timestamp>,
     /// The longest delay of the brokers' metadata since no intent was open.
     metadata_delay_of_open_intents: Duration,
+    /// Since when a failover waits for the unanswered step of a plan that can wait.
+    failover_waits_since: Option<Timestamp>,
     approvals: BTreeMap<PlanDigest, BTreeSet<Person>>,
     rejections: rejections::Rejections,
     changes: BTreeMap<ChangeId, changes::RequestedChange>,

@@ -44,8 +44,7 @@ pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same for a change that lacks an answer: to its step, or of the second broker that should
-/// show the result. That broker may just have died, and its failover must not wait for long. The
-/// change continues from what the metadata shows.
+/// show the result. The change continues from what the metadata shows.
 const CHANGE_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy
@@ -362,6 +361,10 @@ impl PlanExecution {
 
         let timeout = if is_late {
             LATE_METADATA_TIMEOUT
+        } else if lacks_an_answer && self.must_give_way() {
+            // The answer may have been lost with the failed broker. The step is not sent again, and
+            // each step of the failover reads its partitions anew.
+            Duration::ZERO
         } else if lacks_an_answer && matches!(self.plan.origin, Origin::Change { .. }) {
             CHANGE_ANSWER_TIMEOUT
         } else {
@@ -525,8 +528,7 @@ impl PlanExecution {
     fn continue_after_gap_read(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
         let read = self.gap_read.as_ref()?;
         if !read.has_ended(context) {
-            let must_give_way = self.delays_a_failover && self.plan.origin.can_wait();
-            return must_give_way.then(|| self.give_way());
+            return self.must_give_way().then(|| self.give_way());
         }
 
         // A slow read has taken time that the step needs for its own requests.
@@ -674,7 +676,7 @@ impl PlanExecution {
 
         if !can_continue {
             self.finish(None)
-        } else if self.delays_a_failover && self.plan.origin.can_wait() {
+        } else if self.must_give_way() {
             self.give_way()
         } else {
             self.extend()
@@ -712,6 +714,11 @@ impl PlanExecution {
         }
 
         Some(self.continue_or_finish())
+    }
+
+    /// Returns whether a failover waits for this plan, while no client does.
+    fn must_give_way(&self) -> bool {
+        self.delays_a_failover && self.plan.origin.can_wait()
     }
 
     /// Ends the plan without its remaining steps. A later plan takes them up.

@@ -8,10 +8,11 @@ use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::decision::{DecidedAction, Inaction};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
+use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::topology::BrokerState;
 
 use super::expected_findings::{TrioLocalHealth, can_cause};
@@ -22,6 +23,9 @@ const INTENT_OPEN_MAX: Duration = Duration::from_secs(60);
 
 /// The same for a part of a change, because a failover waits for it.
 const CHANGE_INTENT_OPEN_MAX: Duration = Duration::from_secs(3);
+
+/// How long a failover may wait for a step without an answer: for one read-back and a commit.
+const GIVE_WAY_MAX: Duration = Duration::from_millis(1200);
 
 /// A new process is unfenced and reached by the nodes this soon after it has begun to read the
 /// metadata log.
@@ -337,7 +341,44 @@ impl Checks {
         });
     }
 
+    /// Checks that the unanswered step of a change or a failback gives way to a failover.
+    fn check_gives_way(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        let lacks_an_answer = |node| {
+            let mut permits = self.permits.get(node).into_iter().flatten();
+            permits.any(|permit| permit.unanswered.is_some() && permit.plan.origin.can_wait())
+        };
+        let truth = scene.kafka.truth();
+        let waiting = self
+            .leading
+            .keys()
+            .filter(|node| lacks_an_answer(*node))
+            .filter_map(|node| scene.state_of(*node))
+            .flat_map(|state| state.incidents.values())
+            .find(|incident| {
+                let Some(Inaction::Held(objections)) = &incident.inaction else {
+                    return false;
+                };
+                matches!(objections.as_slice(), [Objection::PlanInFlight(_)])
+                    && !truth.is_operational(incident.broker)
+            });
+        let Some(broker) = waiting.map(|incident| incident.broker) else {
+            self.failover_waits_since = None;
+            return Ok(());
+        };
+
+        let since = *self.failover_waits_since.get_or_insert(scene.now);
+        let waited = scene.now.since(since);
+        let waited_max = GIVE_WAY_MAX.saturating_add(3 * truth.round_trip_delay_max());
+        if waited <= waited_max || !self.quorum_healthy_for(scene, waited) {
+            return Ok(());
+        }
+
+        let what = format!("the failover of {broker} has waited {waited:?} for an unanswered step");
+        scene.fail("L4", None, what)
+    }
+
     pub(super) fn check_open_intents(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        self.check_gives_way(scene)?;
         if self.open_intents.is_empty() {
             self.metadata_delay_of_open_intents = Duration::ZERO;
             return Ok(());
