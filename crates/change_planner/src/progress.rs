@@ -8,6 +8,7 @@ use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
 
+use crate::copy::is_throttle;
 use crate::moved_partitions;
 
 /// What a running change does next, as [`next_step`] finds it from the present topology.
@@ -114,9 +115,17 @@ pub fn next_step(
                     .any(|known| known.name == topic.name.text());
                 (!exists).then(|| step.clone())
             }
-            ChangeStep::CancelReassignments { .. } | ChangeStep::ChangeSettings { .. } => {
-                Some(step.clone())
+            ChangeStep::ChangeSettings { settings } => {
+                // A deleted topic needs no throttle, and must not stop the copies of the others.
+                let mut open = settings.clone();
+                open.retain(|setting| {
+                    let topic = setting.owner.topic();
+                    !is_throttle(&setting.name)
+                        || topic.is_none_or(|topic| topology.topics.contains_key(&topic))
+                });
+                (!open.is_empty()).then_some(ChangeStep::ChangeSettings { settings: open })
             }
+            ChangeStep::CancelReassignments { .. } => Some(step.clone()),
             // This never needs Kafka.
             ChangeStep::ChangeTanist { .. } => None,
         };

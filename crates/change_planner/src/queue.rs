@@ -162,23 +162,24 @@ pub fn basis_holds(
 }
 
 /// Returns whether a new replication factor would not reach the whole topic, for example because
-/// the topic has got more partitions since the plan was made.
+/// the topic has got more partitions since the plan was made, or was deleted and created again.
 pub fn misses_partitions(plan: &ChangePlan, topology: &Topology) -> bool {
-    let ChangeRequest::Replicas { count, .. } = plan.request else {
+    let ChangeRequest::Replicas { topic, count, .. } = &plan.request else {
         return false;
     };
     let planned: BTreeSet<PartitionId> = plan
         .replica_changes()
         .map(|change| change.partition)
         .collect();
-    let Some(first) = planned.first() else {
+    let mut topics = topology.topics.iter();
+    let Some((topic, _)) = topics.find(|(_, known)| known.name == topic.text()) else {
         return false;
     };
 
-    topology.partitions_of(first.topic).any(|(id, partition)| {
+    topology.partitions_of(*topic).any(|(id, partition)| {
         !planned.contains(&id)
             && !partition.reassigning
-            && partition.replicas.len() != usize::from(count)
+            && partition.replicas.len() != usize::from(*count)
     })
 }
 

@@ -181,6 +181,7 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
 fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
     let newly_demoted = &snapshot.constraints.demoted - &change.known_demotions;
     moved_partitions(&change.plan)
+        .filter(|moved| snapshot.topology.partitions.contains_key(&moved.partition))
         .filter_map(|moved| moved.to.first())
         .any(|leader| newly_demoted.contains(leader))
 }

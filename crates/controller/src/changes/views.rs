@@ -58,14 +58,18 @@ fn copy_progress(change: &Change, topology: Option<&Topology>) -> Option<(u32, u
     ))
 }
 
+/// A deleted partition has nothing left to copy.
 fn is_copied(moved: &ReplicaChange, topology: Option<&Topology>) -> bool {
-    topology
-        .and_then(|topology| topology.partitions.get(&moved.partition))
-        .is_some_and(|partition| {
-            !partition.reassigning
-                && partition.replicas == moved.to
-                && partition.isr.len() == moved.to.len()
-        })
+    let Some(topology) = topology else {
+        return false;
+    };
+
+    let partition = topology.partitions.get(&moved.partition);
+    partition.is_none_or(|partition| {
+        !partition.reassigning
+            && partition.replicas == moved.to
+            && partition.isr.len() == moved.to.len()
+    })
 }
 
 /// Returns what keeps a change from continuing, apart from missing approvals.

@@ -291,8 +291,15 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
 }
 
 /// Returns whether the cluster and Tanist's settings are still as the plan expects them.
+///
+/// The partitions of a deleted topic do not count, because the change skips them. A new topic with
+/// the same name has another ID, so the plan does not touch it.
 fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
     let topology = context.topology();
+    if topology.is_some_and(|topology| has_nothing_left(plan, topology)) {
+        return false;
+    }
+
     let queued = context.state.queued_plans();
     let expected = topology
         .map(|topology| expected_replicas(&queued, topology))
@@ -305,6 +312,43 @@ fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
         }
         step => topology.is_some_and(|topology| expects(step, topology, &expected)),
     })
+}
+
+/// Returns whether all topics of a plan are deleted. A demotion or a promotion still decides whether
+/// its brokers get leadership later.
+fn has_nothing_left(plan: &ChangePlan, topology: &Topology) -> bool {
+    let mut topics = plan.steps.iter().flat_map(topics_of).peekable();
+    !plan.request.demotes_or_promotes()
+        && topics.peek().is_some()
+        && topics.all(|topic| !topology.topics.contains_key(&topic))
+}
+
+/// Returns the request of a change without deleted partitions. The planner would refuse a file that
+/// names them.
+fn remaining_request(change: &Change, context: &StepContext<'_>) -> ChangeRequest {
+    let mut request = change.plan.request.clone();
+    if let ChangeRequest::Reassign { replicas } = &mut request
+        && let Some(topology) = context.topology()
+    {
+        let ids: BTreeMap<&str, TopicId> = topology
+            .topics
+            .iter()
+            .map(|(id, topic)| (topic.name.as_str(), *id))
+            .collect();
+        replicas.retain(|name, partitions| {
+            let Some(&topic) = ids.get(name.text()) else {
+                return false;
+            };
+            partitions.retain(|&number, _| {
+                topology
+                    .partitions
+                    .contains_key(&PartitionId { topic, number })
+            });
+            true
+        });
+    }
+
+    request
 }
 
 fn expects(
@@ -320,13 +364,14 @@ fn expects(
                 None => topology
                     .partitions
                     .get(&change.partition)
-                    .is_some_and(|partition| partition.replicas == change.from),
+                    .is_none_or(|partition| partition.replicas == change.from),
             }),
         ChangeStep::AddPartitions {
             topic, existing, ..
         } => u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing),
         ChangeStep::Recover { partitions } => partitions
             .iter()
+            .filter(|recovery| topology.partitions.contains_key(&recovery.partition))
             .all(|recovery| recovery.progress(topology) == RecoveryProgress::AwaitsElection),
         ChangeStep::CreateTopic(topic) => topology
             .topics
@@ -348,9 +393,16 @@ fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) ->
 
 /// Returns whether a recovery would now show other copies or another loss than the approver has
 /// seen.
-fn has_other_copies(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+fn has_other_copies(
+    change: &Change,
+    new: &Result<Change, ChangeRefusal>,
+    topology: Option<&Topology>,
+) -> bool {
+    let remaining = change.plan.recoveries().filter(|recovery| {
+        topology.is_none_or(|topology| topology.partitions.contains_key(&recovery.partition))
+    });
     new.as_ref()
-        .is_ok_and(|new| new.plan.recoveries().ne(change.plan.recoveries()))
+        .is_ok_and(|new| new.plan.recoveries().ne(remaining))
 }
 
 /// Returns whether the approvals of a change also hold for its new plan.
@@ -496,7 +548,7 @@ impl RequestContext<'_, '_> {
         }
 
         if is_resume {
-            let Some(new) = self.plan(&change.plan.request, 0) else {
+            let Some(new) = self.plan(&remaining_request(change, self.step), 0) else {
                 return Answered::AfterPlanning;
             };
             if let Some(why) = lacks_space(&new) {
@@ -700,7 +752,8 @@ impl RequestContext<'_, '_> {
         }) else {
             return Answered::Now(not_found(id));
         };
-        let Some(new) = self.plan(&old.plan.request, self.approvals_min(old.by_assistant)) else {
+        let request = remaining_request(old, self.step);
+        let Some(new) = self.plan(&request, self.approvals_min(old.by_assistant)) else {
             return Answered::AfterPlanning;
         };
 
@@ -787,17 +840,15 @@ impl RequestContext<'_, '_> {
         }
 
         // A new plan waits for an approval, because no person has seen it.
-        let Some(new) = self.plan(
-            &change.plan.request,
-            self.approvals_min(change.by_assistant),
-        ) else {
+        let request = remaining_request(change, self.step);
+        let Some(new) = self.plan(&request, self.approvals_min(change.by_assistant)) else {
             return Answered::AfterPlanning;
         };
 
         if self.step.log_time >= expires_at
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
-            || has_other_copies(change, &new)
+            || has_other_copies(change, &new, self.step.topology())
             || is_incomplete(change, &new)
         {
             return self.replace_change(id, change, new);
