@@ -119,7 +119,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "9",
-        "only one plan runs at a time, and a failed step stops it",
+        "only one plan runs at a time, and a failed step stops it; only a demotion passes a change",
     ),
     (
         "10",
@@ -184,7 +184,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S14",
-        "no plan elects a broker whose reported fault lasts, if a healthy replica is in sync",
+        "no plan elects a broker whose reported fault lasts, if a healthy replica is in sync; no \
+         change elects a broker that a newer one has demoted",
     ),
     (
         "S15",

@@ -57,6 +57,7 @@ impl Checks {
             }
             Body::Decided(decision) => {
                 self.check_decision(scene, &kept.record, decision)?;
+                self.check_passing(scene, &kept.record, decision)?;
                 self.on_plan_started(scene, &kept.record)
             }
             Body::Review(review) => self.check_recorded_review(scene, &kept.record, review),

@@ -7,14 +7,18 @@ use crate::kafka::fast_failover::cancelled_partitions;
 use crate::kafka::truth::RemovedReplica;
 use tanist_controller::event::CommittedRecord;
 use tanist_controller::state::State;
-use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{
     BrokerId, ChangeId, IncidentId, NodeId, PartitionId, Person, TopicId,
 };
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::plan::{ChangeStep, ChangeWarning, ReplicaChange, SettingOwner};
+use tanist_model::change::plan::{
+    ChangeStage, ChangeStep, ChangeWarning, ReplicaChange, SettingOwner,
+};
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::decision::{DecidedAction, Decision};
 use tanist_model::failover::plan::{Action, Origin, Plan};
 use tanist_model::kafka::topology::has_same_brokers;
 
@@ -126,6 +130,59 @@ impl Checks {
             }
             _ => {}
         }
+    }
+
+    /// Checks that only a demotion passes a change that has begun, and only one that copies nothing.
+    /// The older change must not elect the demoted broker afterwards.
+    pub(super) fn check_passing(
+        &self,
+        scene: Scene<'_>,
+        record: &Record,
+        decision: &Decision,
+    ) -> Result<(), Violation> {
+        let node = record.written_by;
+        let (DecidedAction::Act { .. }, Some(plan), Some(state)) =
+            (&decision.verdict, &decision.plan, scene.state_of(node))
+        else {
+            return Ok(());
+        };
+        let Origin::Change {
+            change: id,
+            stage: ChangeStage::Step(_),
+            ..
+        } = plan.origin
+        else {
+            return Ok(());
+        };
+        let moves_partitions = |change: &&Change| change.plan.partition_count() > 0;
+        let Some(change) = state.changes.get(&id).filter(moves_partitions) else {
+            return Ok(());
+        };
+
+        let is_demotion =
+            |change: &Change| matches!(change.plan.request, ChangeRequest::Demote { .. });
+        let elected = plan.elections().map(|moved| moved.new_leader).collect();
+        let demoted = &decision.snapshot.constraints.demoted & &elected;
+        for (other_id, other) in state.changes.iter().filter(|(other, _)| **other != id) {
+            let has_demoted = other.began.is_some() || other.status == ChangeStatus::Done;
+            if *other_id > id && has_demoted && other.plan.request.demotes_any(&demoted) {
+                let what = format!("{id} elects a broker that {other_id} has demoted");
+                scene.fail("S14", Some(node), what)?;
+            }
+
+            // A passed change may take its turn again before the demotion has ended.
+            let is_passed = other.status == ChangeStatus::Running
+                && other.has_begun()
+                && moves_partitions(&other)
+                && !is_demotion(other);
+            let mut remaining = other.plan.steps.iter().skip(other.steps_done.into());
+            let has_copies_left = remaining.any(|step| matches!(step, ChangeStep::Reassign { .. }));
+            if is_passed && (!is_demotion(change) || has_copies_left) {
+                scene.fail("9", Some(node), format!("{id} passes {other_id}"))?;
+            }
+        }
+
+        Ok(())
     }
 
     /// Checks that partitions keep as many replicas as before unless somebody asked for fewer, and

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::start_own_change;
+use super::steps::newly_demoted;
 use crate::context::cannot_act;
 use crate::failover::decision::DecisionContext;
 use tanist_failover::detect::Contact;
@@ -13,6 +14,7 @@ use tanist_model::basics::ids::{BrokerId, RequestId};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::snapshot::Snapshot;
 use tanist_observe::partition_health::is_in_sync;
 
 /// How long Tanist waits after a promotion has failed or was rejected, before it requests the next
@@ -22,7 +24,7 @@ const REPEAT_AFTER: Duration = Duration::from_mins(10);
 /// Starts the promotion of the brokers that are due. It needs no approval, because the end was a
 /// part of the demotion.
 pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
-    end_promotions_in_maintenance(round);
+    end_overruled_promotions(round);
 
     let state = round.step.state;
     let brokers: BTreeSet<BrokerId> = state
@@ -93,19 +95,27 @@ fn is_recent_attempt(change: &Change, broker: BrokerId, now: LogTime) -> bool {
             .is_none_or(|at| now.since(at) < REPEAT_AFTER)
 }
 
-/// Ends promotions of brokers whose maintenance has begun meanwhile. They would wait, and other
-/// changes behind them.
-fn end_promotions_in_maintenance(round: &mut DecisionContext<'_, '_>) {
+fn end_overruled_promotions(round: &mut DecisionContext<'_, '_>) {
     for (id, change) in round.step.state.queue() {
-        if let ChangeRequest::Promote { brokers } = &change.plan.request
-            && let Some(broker) = brokers
-                .intersection(&round.snapshot.constraints.maintenance)
-                .next()
-        {
-            let why = ChangeRefusal::InMaintenance { broker: *broker };
+        if let Some(why) = promotion_stop(change, round.snapshot) {
             round
                 .records
                 .write_status(id, ChangeStatus::OutOfDate { why });
         }
     }
+}
+
+/// Returns why a promotion must end: the maintenance of one of its brokers has begun meanwhile, or
+/// that broker was demoted again.
+pub(super) fn promotion_stop(change: &Change, snapshot: &Snapshot) -> Option<ChangeRefusal> {
+    let ChangeRequest::Promote { brokers } = &change.plan.request else {
+        return None;
+    };
+
+    let constraints = &snapshot.constraints;
+    if let Some(broker) = brokers.intersection(&constraints.maintenance).next() {
+        return Some(ChangeRefusal::InMaintenance { broker: *broker });
+    }
+    let is_demoted_again = !brokers.is_disjoint(&newly_demoted(change, snapshot));
+    is_demoted_again.then_some(ChangeRefusal::ClusterChanged)
 }

@@ -5,12 +5,15 @@
 //! its failover are cancelled, and no new ones begin for a while.
 //!
 //! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
-//! and new topics do not wait for it, nor do recoveries.
+//! and new topics do not wait for it, nor do recoveries. A demotion passes a change that only waits
+//! for a follower.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
+use super::promotions::promotion_stop;
 use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
     DecisionContext, Proposal, act_verdict, record_waiting, single_step,
@@ -30,6 +33,7 @@ use tanist_model::answer::change::{ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
@@ -92,8 +96,11 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
         .iter()
         .filter(|(_, change)| change.is_active() && change.plan.partition_count() == 0)
         .map(|(id, change)| (*id, change));
-    for (id, change) in others.chain(state.queue().into_iter().take(1)) {
-        if is_backing_off(round, id) || wait_for_topic(round.step, change).is_some() {
+    for (id, change) in others.chain(state.changes_at_turn()) {
+        if is_backing_off(round, id)
+            || wait_for_topic(round.step, change).is_some()
+            || promotion_stop(change, snapshot).is_some()
+        {
             continue;
         }
 
@@ -176,14 +183,69 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
 
 /// Returns whether a change would give leadership to a broker that was demoted after it was planned.
 ///
-/// That happens while a change waits for its approval, or during a pause, after which it begins
-/// again. While it runs, a demotion waits in the queue behind it.
+/// That happens while a change waits for its approval or for a follower, or during a pause, after
+/// which it begins again. A demotion or a promotion needs no new plan for that: it is about its own
+/// brokers, and [`plan_around_demotions`] spares the others.
 fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
-    let newly_demoted = &snapshot.constraints.demoted - &change.known_demotions;
+    if change.plan.request.demotes_or_promotes() {
+        return false;
+    }
+
+    let newly_demoted = newly_demoted(change, snapshot);
     moved_partitions(&change.plan)
         .filter(|moved| snapshot.topology.partitions.contains_key(&moved.partition))
         .filter_map(|moved| moved.to.first())
         .any(|leader| newly_demoted.contains(leader))
+}
+
+/// Returns the brokers that other changes have demoted since this one was planned.
+pub(super) fn newly_demoted(change: &Change, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    let demoted = &snapshot.constraints.demoted - &change.known_demotions;
+    match &change.plan.request {
+        ChangeRequest::Demote { brokers, .. } => &demoted - brokers,
+        _ => demoted,
+    }
+}
+
+/// Returns the plan of a change, in which the moves of leaders keep newly demoted brokers last.
+///
+/// If such a broker was to lead a partition, a demotion takes another successor. Otherwise the
+/// partition gets an empty list, so that the change skips it.
+fn plan_around_demotions<'a>(
+    change: &'a Change,
+    round: &DecisionContext<'_, '_>,
+) -> Cow<'a, ChangePlan> {
+    let demoted = newly_demoted(change, round.snapshot);
+    if demoted.is_empty() {
+        return Cow::Borrowed(&change.plan);
+    }
+
+    let mut plan = ChangePlan::clone(&change.plan);
+    for step in &mut plan.steps {
+        let ChangeStep::MoveLeaders { partitions } = step else {
+            continue;
+        };
+
+        for moved in partitions {
+            let mut leader = moved
+                .to
+                .first()
+                .copied()
+                .filter(|first| !demoted.contains(first));
+            if let ChangeRequest::Demote { brokers, .. } = &change.plan.request {
+                leader = leader.or_else(|| successors(moved, brokers, round).first().copied());
+            }
+
+            if let Some(leader) = leader {
+                moved.to = with_demoted_last(&moved.to, |broker| demoted.contains(broker));
+                moved.to.sort_by_key(|replica| *replica != leader);
+            } else {
+                moved.to.clear();
+            }
+        }
+    }
+
+    Cow::Owned(plan)
 }
 
 /// Ends a recovery whose approval no longer holds, or whose election another replica has won.
@@ -350,7 +412,7 @@ fn final_status(change: &Change, round: &DecisionContext<'_, '_>) -> Option<Chan
     }
 
     if misses_partitions(&change.plan, &snapshot.topology)
-        || leaves_leadership(&change.plan, &snapshot.topology)
+        || leaves_leadership(&plan_around_demotions(change, round), &snapshot.topology)
     {
         return Some(unfinished);
     }
@@ -645,7 +707,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
 
     let snapshot = round.snapshot;
     let next = next_step(
-        &change.plan,
+        &plan_around_demotions(change, round),
         steps_finished(change),
         &snapshot.topology,
         &snapshot.reassigning,
@@ -676,12 +738,11 @@ fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
     let is_throttled = change
         .blocking_followers()
         .is_some_and(|followers| followers.cause == CopyObstacle::Throttle);
-    let mut remaining = change.plan.steps.iter().skip(next_step);
 
     is_throttled
         && change.needs_cleanup
         && change.plan.preview.throttle_bytes_per_s.is_some()
-        && remaining.all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
+        && change.plan.only_moves_leaders_from(next_step)
 }
 
 /// Returns how many steps need not be sent again.
@@ -1041,14 +1102,30 @@ fn substitute_for_lagging(
         return None;
     }
 
-    let isr = &snapshot.topology.partitions.get(id)?.isr;
-    moved.to.iter().copied().find(|&broker| {
-        isr.contains(&broker)
-            && !lags(broker)
+    successors(moved, demoted, round)
+        .into_iter()
+        .find(|broker| !lags(*broker))
+}
+
+/// Returns the replicas that may take a partition over from demoted brokers, in the planned order.
+fn successors(
+    moved: &ReplicaChange,
+    demoted: &BTreeSet<BrokerId>,
+    round: &DecisionContext<'_, '_>,
+) -> Vec<BrokerId> {
+    let snapshot = round.snapshot;
+    let Some(partition) = snapshot.topology.partitions.get(&moved.partition) else {
+        return Vec::new();
+    };
+
+    let mut successors = moved.to.clone();
+    successors.retain(|&broker| {
+        partition.isr.contains(&broker)
             && !snapshot.constraints.demoted.contains(&broker)
             && !snapshot.may_lead(broker).is_suspected()
             && ineligible_broker(broker, demoted, snapshot, &round.step.options.policy).is_none()
-    })
+    });
+    successors
 }
 
 /// Asks the language model about a change, so that people can read its answer before they approve.

@@ -97,8 +97,9 @@ fn waits_for(
             if let Some(wait) = cannot_act(context) {
                 return Some(wait);
             }
-            if let Some(&(first, _)) = context.state.queue().first()
-                && id.is_some_and(|id| id != first)
+            let at_turn = context.state.changes_at_turn();
+            if let Some(&(first, _)) = at_turn.first()
+                && id.is_some_and(|id| at_turn.iter().all(|(other, _)| *other != id))
                 && change.plan.partition_count() > 0
             {
                 return Some(ChangeWait::OtherChange(first));

@@ -43,8 +43,8 @@ const FAILED_ATTEMPTS_MAX: u16 = 4;
 const CLEANUP_ATTEMPTS_MAX: u16 = 360;
 
 impl State {
-    /// Returns the changes that move partitions, in the order in which they do it. Only the first
-    /// one runs.
+    /// Returns the changes that move partitions, in the order in which they do it.
+    /// [`State::changes_at_turn`] says which of them run.
     pub(crate) fn queue(&self) -> Vec<(ChangeId, &Change)> {
         let mut queue: Vec<(ChangeId, &Change)> = self
             .changes
@@ -54,6 +54,31 @@ impl State {
             .collect();
         queue.sort_by_key(|(id, change)| (!change.has_begun(), *id));
         queue
+    }
+
+    /// Returns the changes of the queue that may take a step: the first one, and the demotions that
+    /// pass it while it waits for a follower.
+    ///
+    /// A demotion passes no change that has replicas left to move, because it was planned for the
+    /// replicas after that change. It passes another demotion only if that one waits too.
+    pub(crate) fn changes_at_turn(&self) -> Vec<(ChangeId, &Change)> {
+        let mut at_turn = Vec::new();
+        for (id, change) in self.queue() {
+            let is_demotion = matches!(change.plan.request, ChangeRequest::Demote { .. });
+            if at_turn.is_empty() || is_demotion {
+                at_turn.push((id, change));
+                if change.blocking_followers().is_none() {
+                    break;
+                }
+            }
+
+            let steps_done = usize::from(change.steps_done);
+            if !change.plan.only_moves_leaders_from(steps_done) {
+                break;
+            }
+        }
+
+        at_turn
     }
 
     /// Returns the newer change for the same request, if the plan of this one was out of date.

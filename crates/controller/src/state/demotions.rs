@@ -116,6 +116,13 @@ impl State {
                     }
                 }
 
+                // The newer request wins, also if the broker was demoted before.
+                for (_, older) in self.changes.range_mut(..id) {
+                    older
+                        .known_demotions
+                        .retain(|known| !brokers.contains(known));
+                }
+
                 self.remember_orders(&plan);
             }
             ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),

@@ -64,6 +64,12 @@ impl ChangePlan {
         steps.flatten()
     }
 
+    /// Returns whether the steps from this index on only move leaders.
+    pub fn only_moves_leaders_from(&self, index: usize) -> bool {
+        let mut remaining = self.steps.iter().skip(index);
+        remaining.all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
+    }
+
     /// Returns the topic that gets more partitions, and how many it then has.
     pub fn partition_total(&self) -> Option<(TopicId, usize)> {
         let [
