@@ -27,7 +27,7 @@ use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::ClientTraffic;
-use tanist_model::failover::plan::{Action, Candidate, Origin, Plan, Step};
+use tanist_model::failover::plan::{Action, Candidate, LeaderChoice, Origin, Plan, Step};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 
@@ -117,6 +117,7 @@ impl PlanGaps {
         let steps = next_step.map_or(plan.steps.as_slice(), std::slice::from_ref);
         let can_wait = plan.origin.can_wait();
         let mut leaders = BTreeMap::new();
+        let mut choices = None;
         let mut gaps = Self::default();
         gaps.add_earlier_excess(excess_of_earlier_plans(plan, context));
 
@@ -163,7 +164,7 @@ impl PlanGaps {
                             &election.partition,
                             leader,
                             follower,
-                            plan,
+                            choices.get_or_insert_with(|| choices_by_partition(plan)),
                             context,
                         ) =>
                 {
@@ -262,20 +263,23 @@ impl PlanGaps {
     }
 }
 
+fn choices_by_partition(plan: &Plan) -> BTreeMap<PartitionId, &LeaderChoice> {
+    plan.choices
+        .iter()
+        .flat_map(|choice| choice.partitions.iter().map(move |id| (id, choice)))
+        .collect()
+}
+
 /// Returns whether a follower that the plan could have chosen instead is within the limit of its
 /// partition.
 fn has_rival_caught_up(
     id: &PartitionId,
     leader: BrokerId,
     chosen: BrokerId,
-    plan: &Plan,
+    choices: &BTreeMap<PartitionId, &LeaderChoice>,
     context: &GuardContext<'_>,
 ) -> bool {
-    let Some(choice) = plan
-        .choices
-        .iter()
-        .find(|choice| choice.partitions.contains(id))
-    else {
+    let Some(choice) = choices.get(id) else {
         return false;
     };
     let Some(winner) = choice.candidate(chosen).and_then(Candidate::score) else {
