@@ -1,7 +1,7 @@
 //! Compares what Tanist's elections really delete with the limit (S21). It uses none of Tanist's
 //! own counts or findings.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tanist_model::audit::change::ChangeRecord;
@@ -18,10 +18,14 @@ use crate::kafka::Kafka;
 use crate::kafka::fault::FaultKind;
 use crate::kafka::truth::Truncation;
 
-/// The limit that docs/guides/failures.md promises: each partition may lose a second of its traffic
+/// The limit that docs/guides/failures.md promises: each partition may lose a second of its earlier traffic
 /// or this many records, and a whole failover, failback or change [`EXCESS_RECORDS_MAX`] more.
 const PARTITION_RECORDS_MIN: u64 = 10;
 const EXCESS_RECORDS_MAX: u64 = 1_000;
+
+/// The earlier traffic is the busiest second in this time before the first deleted record. A log
+/// counts as idle only after 30 s, and Tanist needs two readings to see that.
+const EARLIER_TRAFFIC_WITHIN_S: u64 = 40;
 
 /// Tanist cannot know the records of this time before a step.
 const UNSEEN_BEFORE_STEP: Duration = Duration::from_secs(1);
@@ -29,8 +33,21 @@ const UNSEEN_BEFORE_STEP: Duration = Duration::from_secs(1);
 /// Nor those of this time before it has lost a leader, because it reads log ends every 5 s.
 const UNSEEN_BEFORE_FAULT: Duration = Duration::from_secs(6);
 
+/// But it knows a lag that has lasted for two such readings, and must expect that it goes on.
+const LAG_KNOWN_AFTER: Duration = UNSEEN_BEFORE_FAULT.saturating_mul(2);
+
+const LAG_SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The samples of five minutes.
+const LAG_SAMPLES_MAX: usize = 600;
+
+/// How many `acks=1` records each follower of each partition lacks.
+type Lags = BTreeMap<(PartitionId, BrokerId), u64>;
+
 #[derive(Debug, Default)]
 pub(super) struct DeletedRecords {
+    /// Oldest first.
+    lag_samples: VecDeque<(Timestamp, Lags)>,
     /// The last election that Tanist has sent for each partition, if the limit applies to it.
     elections: BTreeMap<PartitionId, SentElection>,
     /// What partitions have lost beyond their own limits.
@@ -61,6 +78,8 @@ struct SentElection {
     new_leader: BrokerId,
     /// Tanist could know the records that had arrived by then.
     seen_until: Timestamp,
+    /// The new leader's lag before Tanist lost the old one.
+    known_lag_records: u64,
 }
 
 #[derive(Debug)]
@@ -72,6 +91,29 @@ struct UnnoticedMove {
 }
 
 impl DeletedRecords {
+    fn sample_lags(&mut self, scene: Scene<'_>) {
+        let last = self.lag_samples.back();
+        if last.is_some_and(|(at, _)| scene.now.since(*at) < LAG_SAMPLE_INTERVAL) {
+            return;
+        }
+
+        if self.lag_samples.len() == LAG_SAMPLES_MAX {
+            self.lag_samples.pop_front();
+        }
+        let lags = scene.kafka.truth().unreplicated_by_follower();
+        self.lag_samples.push_back((scene.now, lags));
+    }
+
+    /// Returns the least that a follower has lacked in the [`LAG_KNOWN_AFTER`] before this time.
+    fn steady_lag(&self, id: PartitionId, follower: BrokerId, until: Timestamp) -> u64 {
+        self.lag_samples
+            .iter()
+            .filter(|(at, _)| (until.minus(LAG_KNOWN_AFTER)..=until).contains(at))
+            .map(|(_, lags)| lags.get(&(id, follower)).copied().unwrap_or(0))
+            .min()
+            .unwrap_or(0)
+    }
+
     /// Notes which losses people have seen and accepted. A new failure gets new limits.
     pub(super) fn note_record(&mut self, record: &Record) {
         match &record.body {
@@ -128,7 +170,7 @@ impl Checks {
             _ => self.deleted_records.accepted_plans.contains(&permit.digest),
         };
 
-        let elections = &mut self.deleted_records.elections;
+        let check = &mut self.deleted_records;
         let mut elected = new_leaders(sent.request, Some(step));
         elected.extend(leaders_after_removals(scene, step));
         for (id, new_leader) in elected {
@@ -137,9 +179,10 @@ impl Checks {
                 continue;
             };
             if has_no_limit || is_gone(scene, old_leader) {
-                elections.remove(&id);
+                check.elections.remove(&id);
             } else if old_leader != new_leader {
-                let seen_until = match lost_at(scene, old_leader) {
+                let lost_at = lost_at(scene, old_leader);
+                let seen_until = match lost_at {
                     Some(at) => at.minus(UNSEEN_BEFORE_FAULT),
                     None => sent.step_started_at.minus(UNSEEN_BEFORE_STEP),
                 };
@@ -150,8 +193,9 @@ impl Checks {
                     old_epoch,
                     new_leader,
                     seen_until,
+                    known_lag_records: lost_at.map_or(0, |at| check.steady_lag(id, new_leader, at)),
                 };
-                elections.insert(id, election);
+                check.elections.insert(id, election);
 
                 let is_cut_off = truth
                     .not_reading_metadata_for(old_leader)
@@ -165,13 +209,15 @@ impl Checks {
                         old_leader,
                         earlier_records: truth.acknowledged_after_election(id),
                     };
-                    self.deleted_records.unnoticed_moves.insert(id, moved);
+                    check.unnoticed_moves.insert(id, moved);
                 }
             }
         }
     }
 
     pub(super) fn check_deleted_records(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        self.deleted_records.sample_lags(scene);
+
         let truth = scene.kafka.truth();
         let all = truth.truncations();
         let checked = std::mem::replace(&mut self.deleted_records.truncations_checked, all.len());
@@ -187,13 +233,16 @@ impl Checks {
             }
 
             self.count_check("S21");
-            let records = deleted.records_until(election.seen_until);
+            let expected = election
+                .known_lag_records
+                .min(deleted.records_until(scene.now));
+            let records = deleted.records_until(election.seen_until).max(expected);
             let excess = self
                 .deleted_records
                 .excess
                 .entry(election.operation)
                 .or_default();
-            *excess += records.saturating_sub(partition_limit(deleted));
+            *excess += records.saturating_sub(partition_limit(deleted, scene.kafka));
             if *excess > EXCESS_RECORDS_MAX {
                 let what = format!(
                     "electing {} instead of {} deletes {} acks=1 records of {}",
@@ -243,13 +292,21 @@ pub(crate) fn tolerated_loss(kafka: &Kafka, now: Timestamp) -> u64 {
         let unseen = deleted.records_per_s() * UNSEEN_BEFORE_STEP.as_secs();
         records += deleted
             .records_until(now)
-            .min(partition_limit(deleted) + unseen);
+            .min(partition_limit(deleted, kafka) + unseen);
     }
     records
 }
 
-fn partition_limit(deleted: &Truncation) -> u64 {
-    deleted.records_per_s().max(PARTITION_RECORDS_MIN)
+/// The traffic of the deleted records themselves does not count, or a burst would excuse itself.
+fn partition_limit(deleted: &Truncation, kafka: &Kafka) -> u64 {
+    let began_at = deleted.began_at();
+    let earlier = |seconds| began_at.minus(Duration::from_secs(seconds));
+    (0..EARLIER_TRAFFIC_WITHIN_S)
+        .map(|ago| {
+            let truth = kafka.truth();
+            truth.records_offered(deleted.partition, earlier(ago + 1), earlier(ago))
+        })
+        .fold(PARTITION_RECORDS_MIN, u64::max)
 }
 
 /// Kafka elects at once if a step takes the leader's replica away, and has nothing to copy.

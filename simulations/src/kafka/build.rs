@@ -265,6 +265,7 @@ impl Kafka {
                 acknowledged_after_election: 0,
                 records: BTreeMap::new(),
                 write_rate: super::spec::WriteRate::default(),
+                write_rates: Vec::new(),
                 written_until: self.now,
                 partial_records: (0, 0),
             });

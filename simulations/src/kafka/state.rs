@@ -242,6 +242,8 @@ pub(super) struct Partition {
     pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,
     /// The rate at this moment. It is zero between two bursts.
     pub(super) write_rate: WriteRate,
+    /// Its recent values, oldest first, each with the time at which it began.
+    pub(super) write_rates: Vec<(Timestamp, WriteRate)>,
     pub(super) written_until: Timestamp,
     /// Fractions of steadily written records, in millionths: `acks=all`, then `acks=1`.
     pub(super) partial_records: (u64, u64),

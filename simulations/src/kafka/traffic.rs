@@ -4,9 +4,40 @@ use std::time::Duration;
 
 use super::Kafka;
 use super::events::ModelEvent;
+use super::replication::whole_records;
 use super::spec::{Traffic, WriteRate};
+use super::state::Partition;
 use tanist_model::basics::ids::TopicId;
 use tanist_model::basics::time::Timestamp;
+
+/// How many changes of its rate a partition remembers. With a burst each second, that is 8 minutes.
+const WRITE_RATES_MAX: usize = 1_000;
+
+impl Partition {
+    fn note_write_rate(&mut self, now: Timestamp) {
+        let last = self.write_rates.last().map(|(_, rate)| *rate);
+        if last.unwrap_or_default() == self.write_rate {
+            return;
+        }
+
+        if self.write_rates.len() == WRITE_RATES_MAX {
+            self.write_rates.remove(0);
+        }
+        self.write_rates.push((now, self.write_rate));
+    }
+
+    /// Returns how many records clients have tried to write between two times, with any `acks`.
+    pub(super) fn records_offered(&self, from: Timestamp, to: Timestamp) -> u64 {
+        let mut records = 0;
+        let mut until = to;
+        for &(since, rate) in self.write_rates.iter().rev() {
+            let span = until.since(since.max(from));
+            records += whole_records(&mut 0, rate.acks_all_per_s + rate.acks_one_per_s, span);
+            until = until.min(since);
+        }
+        records
+    }
+}
 
 impl Kafka {
     /// Replaces the traffic of a topic. Traffic in bursts begins with one. Does nothing if there is
@@ -62,6 +93,7 @@ impl Kafka {
                     rate
                 };
                 partition.written_until = self.now;
+                partition.note_write_rate(self.now);
             }
         }
 

@@ -372,6 +372,29 @@ impl Truth<'_> {
         u64::from(rate.acks_all_per_s) + u64::from(rate.acks_one_per_s)
     }
 
+    /// Returns how many records clients have tried to write to the partition between two times.
+    pub(crate) fn records_offered(&self, id: PartitionId, from: Timestamp, to: Timestamp) -> u64 {
+        self.find(id)
+            .map_or(0, |partition| partition.records_offered(from, to))
+    }
+
+    /// Returns how many acknowledged `acks=1` records followers lack. Those that lack none are missing.
+    pub(crate) fn unreplicated_by_follower(&self) -> BTreeMap<(PartitionId, BrokerId), u64> {
+        let mut lacking = BTreeMap::new();
+        for partition in &self.kafka.partitions {
+            for range in &partition.unreplicated {
+                for replica in &partition.replicas {
+                    let copied = replica.log.epoch_end(range.epoch).unwrap_or(0);
+                    if copied < range.to {
+                        *lacking.entry((partition.id, replica.broker)).or_default() +=
+                            range.to - copied.max(range.from);
+                    }
+                }
+            }
+        }
+        lacking
+    }
+
     /// Returns how many of the leader's records `other` has copied, and `replica` has not.
     pub(crate) fn records_lacking(
         &self,

@@ -34,6 +34,16 @@ impl Truncation {
             .sum()
     }
 
+    /// Returns when the first of the records arrived.
+    pub(crate) fn began_at(&self) -> Timestamp {
+        let began = self.ranges.iter().map(|range| {
+            let per_s = u64::from(range.rate.acks_one_per_s).max(1);
+            let span = Duration::from_micros((range.to - range.from) * 1_000_000 / per_s);
+            range.written_until.minus(span)
+        });
+        began.min().unwrap_or_default()
+    }
+
     /// Returns the partition's highest traffic while the records arrived, with any `acks`.
     pub(crate) fn records_per_s(&self) -> u64 {
         self.ranges
