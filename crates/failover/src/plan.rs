@@ -4,6 +4,7 @@
 mod busiest;
 mod choose;
 mod isolate;
+mod lag;
 mod remove;
 mod restore;
 mod steps;
@@ -22,6 +23,7 @@ pub use self::restore::{is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::detect::BrokerHealth;
 use super::policy::{Policy, digest_of};
+use super::votes::count_votes;
 pub use super::votes::healthy_for;
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::basics::risk::Risk;
@@ -256,6 +258,18 @@ impl<'a> PlanBuilder<'a> {
         } else {
             choose_leaders(&self.failed(), &left, self.finding, snapshot, self.policy)
         };
+
+        // The cause of refused connections is known in a moment. After a crash, one plan for all
+        // partitions is faster than two. If only clients have lost the broker, a removal would
+        // pause writes for the lag.
+        if self.finding.kind == FindingKind::LeaderUnreachable
+            && !chosen.with_unknown_gap.is_empty()
+            && count_votes(broker, snapshot, self.policy).mostly_refused()
+        {
+            let waiting = chosen.with_unknown_gap.iter().copied().collect();
+            return Err(NoPlan::ElectionPostponed(Ineligible::GapUnknown, waiting));
+        }
+
         let Removals {
             mut removals,
             left_in_isr,
@@ -381,6 +395,7 @@ impl<'a> PlanBuilder<'a> {
             let may_unregister = !self.finding.kind.is_gray()
                 && left.is_empty()
                 && chosen.throttled.is_empty()
+                && chosen.with_unknown_gap.is_empty()
                 && self.has_live_elr_member();
             return if may_unregister {
                 Ok(self.unregister())

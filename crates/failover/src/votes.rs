@@ -41,7 +41,7 @@ pub struct VoteCount {
 }
 
 impl VoteCount {
-    pub(super) fn is_unreachable_for_majority(&self) -> bool {
+    pub fn is_unreachable_for_majority(&self) -> bool {
         self.unreachable >= self.needed
     }
 
@@ -232,13 +232,19 @@ fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Durat
     }
 }
 
-/// Returns `true` if the broker is only silent, and Kafka would still wait for it. A single node may
-/// have lost it long before.
+/// Returns `true` if the broker is only silent, and Kafka would still wait for it.
 pub fn may_only_pause(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    count_votes(broker, snapshot, policy).is_only_silent()
+        && is_newly_unreachable(broker, snapshot, policy)
+}
+
+/// Returns `true` if a majority cannot reach the broker, and Kafka would still wait for it. A single
+/// node may have lost it long before.
+pub(super) fn is_newly_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = count_votes(broker, snapshot, policy);
     let lost_long_ago = broker_observations(broker, snapshot, policy)
         .filter(|seen| seen.reachability.is_unreachable() && seen.unchanged_for >= FENCED_WITHIN);
-    votes.is_only_silent() && lost_long_ago.count() < votes.needed
+    votes.is_unreachable_for_majority() && lost_long_ago.count() < votes.needed
 }
 
 /// Returns how long ago a node sent the last request that the broker has answered. `None` if no

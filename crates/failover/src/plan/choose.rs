@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::lag::AwaitedBrokers;
 use crate::copy_check::CopyCheck;
 use crate::policy::Policy;
 use crate::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
@@ -93,6 +94,37 @@ pub(super) fn choose_leaders<'a>(
     snapshot: &'a Snapshot,
     policy: &'a Policy,
 ) -> LeaderChoices<'a> {
+    let awaited = AwaitedBrokers::new(failed.iter().copied(), snapshot, policy);
+    let choose_unless = |must_wait: &dyn Fn(&PartitionId, BrokerId, BrokerId) -> bool| {
+        choose(
+            failed,
+            left_during_pause,
+            must_wait,
+            finding,
+            snapshot,
+            policy,
+        )
+    };
+
+    let all = choose_unless(&|id, broker, _| awaited.has_unknown_gap(id, broker));
+    if !awaited.exceed_limit(&all.targets) {
+        return all;
+    }
+
+    choose_unless(&|id, broker, leader| {
+        awaited.has_unknown_gap(id, broker) || awaited.exceeds_own_limit(id, broker, leader)
+    })
+}
+
+/// `waits_for_gap` gets a partition with its old and its new leader.
+fn choose<'a>(
+    failed: &BTreeSet<BrokerId>,
+    left_during_pause: &BTreeSet<PartitionId>,
+    waits_for_gap: &dyn Fn(&PartitionId, BrokerId, BrokerId) -> bool,
+    finding: &Finding,
+    snapshot: &'a Snapshot,
+    policy: &'a Policy,
+) -> LeaderChoices<'a> {
     let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
     let only_stuck = finding.concerns_only_stuck_partitions();
     let mut chosen = LeaderChoices::default();
@@ -166,7 +198,7 @@ pub(super) fn choose_leaders<'a>(
         if let Some(why) = why_not {
             leader = None;
             rule_out(&mut candidates, why);
-        } else if leader.is_some() && snapshot.unknown_gaps.contains(id) {
+        } else if leader.is_some_and(|leader| waits_for_gap(id, broker, leader)) {
             chosen.with_unknown_gap.insert(*id);
             leader = None;
             rule_out(&mut candidates, Ineligible::GapUnknown);
@@ -249,7 +281,7 @@ pub(super) fn may_only_pause(
     })
 }
 
-fn has_crashed(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+pub(super) fn has_crashed(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     count_votes(broker, snapshot, policy).mostly_refused() && is_lagging(broker, snapshot, policy)
 }
 

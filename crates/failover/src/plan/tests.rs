@@ -471,6 +471,28 @@ fn promotion_setting_outweighs_the_score() {
 }
 
 #[test]
+fn partitions_beyond_the_limit_wait_alone() {
+    let moves_p0 = |fixture: &str| {
+        let plan = plan(fixture);
+        let moved: Vec<_> = plan
+            .elections()
+            .flat_map(|moved| moved.partitions.iter())
+            .collect();
+        assert!(moved.contains(&partition(1)));
+        moved.contains(&partition(0))
+    };
+
+    let lag = "gap p0 b2 0 lag 1101\ngap p0 b3 0 lag 1101\n";
+    let cut_off = |gaps: &str| crashed(gaps).replace("lagging 1 records 1", "caught-up records 1");
+    assert!(!moves_p0(&cut_off(lag)));
+    assert!(!moves_p0(&cut_off(
+        "gap p0 b2 1101 lag 0\ngap p0 b3 1101 lag 0\n"
+    )));
+    assert!(moves_p0(&cut_off(&lag.replace("1101", "600"))));
+    assert!(moves_p0(&crashed(lag)));
+}
+
+#[test]
 fn plan_states_the_records_at_risk() {
     let risky = plan(&refused(
         "gap p0..p1 b2 300 lag 0\ngap p0..p1 b3 300 lag 0\n",

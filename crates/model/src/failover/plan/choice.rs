@@ -228,7 +228,7 @@ pub enum Ineligible {
     /// A follower does not copy, and an election would restart Kafka's wait for it. The old
     /// leader may only be pausing.
     FollowerStalled,
-    /// The leader may only be pausing, and was not read shortly before it fell silent.
+    /// The leader may still run, and the gap is unknown or a follower is too far behind.
     GapUnknown,
     /// The partition has returned to the failed broker after each of two failovers.
     KeepsReturning,

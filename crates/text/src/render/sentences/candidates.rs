@@ -57,7 +57,7 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::NotInIsr => "it was not in the ISR",
         Ineligible::LogEndUnknown => "its log end offset was unknown",
         Ineligible::GapUnknown => {
-            "the silent leader could have had records that Tanist had not counted"
+            "the old leader could still have been running, with too many records that a follower lacked"
         }
         Ineligible::KeepsReturning => {
             "another tool had moved the partition back to the failed broker twice"

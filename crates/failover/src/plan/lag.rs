@@ -1,0 +1,105 @@
+//! Finds the partitions whose followers are too far behind a leader that may still run.
+//!
+//! The guard would hold a whole plan back for one of them. So the plan leaves them out for as long
+//! as Kafka would wait for that leader. After that, the guard lets them move or asks a person.
+
+use std::collections::BTreeMap;
+
+use super::choose::{Target, has_crashed};
+use crate::policy::Policy;
+use crate::votes::{client_traffic, is_lagging, is_newly_unreachable};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::gap::EXCESS_RECORDS_MAX;
+use tanist_model::failover::observation::ClientTraffic;
+use tanist_model::failover::snapshot::Snapshot;
+
+/// The failed brokers of one plan that are newly unreachable, and have not crashed.
+#[derive(Debug)]
+pub(super) struct AwaitedBrokers<'a> {
+    snapshot: &'a Snapshot,
+    /// Whether each one still follows the metadata log, so that Kafka would keep it.
+    is_kept: BTreeMap<BrokerId, bool>,
+}
+
+impl<'a> AwaitedBrokers<'a> {
+    pub(super) fn new(
+        failed: impl Iterator<Item = BrokerId>,
+        snapshot: &'a Snapshot,
+        policy: &Policy,
+    ) -> Self {
+        let is_kept = failed
+            .filter(|broker| is_newly_unreachable(*broker, snapshot, policy))
+            .filter(|broker| !has_crashed(*broker, snapshot, policy))
+            // A person who has been asked about the records keeps that question.
+            .filter(|broker| {
+                let outage = snapshot.outage(*broker);
+                outage.is_none_or(|outage| outage.gap_left_to_person.is_none())
+            })
+            .map(|broker| (broker, !is_lagging(broker, snapshot, policy)))
+            // While clients still write, the guard holds the whole plan back, and says why.
+            .filter(|&(broker, is_kept)| {
+                let traffic = client_traffic(broker, snapshot, policy);
+                !(is_kept && matches!(traffic, ClientTraffic::Active(_)))
+            })
+            .collect();
+        Self { snapshot, is_kept }
+    }
+
+    pub(super) fn has_unknown_gap(&self, id: &PartitionId, broker: BrokerId) -> bool {
+        self.is_kept.contains_key(&broker) && self.snapshot.unknown_gaps.contains(id)
+    }
+
+    /// Returns whether a partition is above its own limit, if `leader` replaces `broker`.
+    pub(super) fn exceeds_own_limit(
+        &self,
+        id: &PartitionId,
+        broker: BrokerId,
+        leader: BrokerId,
+    ) -> bool {
+        self.excess_loss(id, broker, leader) > 0 || self.excess_lag(id, broker) > 0
+    }
+
+    /// Returns whether these elections together need more than the failover has left of its limit.
+    pub(super) fn exceed_limit(&self, targets: &[Target<'_>]) -> bool {
+        let mut loss: u64 = 0;
+        let mut lag: u64 = 0;
+        for target in targets {
+            if let Some(broker) = target.partition.leader {
+                loss = loss.saturating_add(self.excess_loss(&target.id, broker, target.leader));
+                lag = lag.saturating_add(self.excess_lag(&target.id, broker));
+            }
+        }
+
+        let brokers = self.is_kept.keys();
+        let used = brokers
+            .filter_map(|broker| Some(self.snapshot.outage(*broker)?.excess_records))
+            .max();
+        loss > EXCESS_RECORDS_MAX.saturating_sub(used.unwrap_or(0)) || lag > EXCESS_RECORDS_MAX
+    }
+
+    /// Returns how many records beyond the partition's limit `leader` would probably delete.
+    fn excess_loss(&self, id: &PartitionId, broker: BrokerId, leader: BrokerId) -> u64 {
+        if !self.is_kept.contains_key(&broker) {
+            return 0;
+        }
+
+        let gap = self.snapshot.gaps.get(id, leader).unwrap_or_default();
+        let records = gap.records.max(gap.lag_records);
+        records.saturating_sub(gap.limit_records)
+    }
+
+    /// Returns by how much all followers lag beyond the partition's limit, if Kafka would keep the
+    /// broker.
+    ///
+    /// After an election, writes with acks=all pause until the slowest follower has fetched. A short
+    /// fault of the client network costs less.
+    fn excess_lag(&self, id: &PartitionId, broker: BrokerId) -> u64 {
+        if self.is_kept.get(&broker) != Some(&true) {
+            return 0;
+        }
+
+        let gaps = self.snapshot.gaps.replica_values(*id);
+        gaps.map(|(_, gap)| gap.lag_records.saturating_sub(gap.limit_records))
+            .fold(0, u64::saturating_add)
+    }
+}
