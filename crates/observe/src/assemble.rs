@@ -17,7 +17,7 @@ use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::gap::Gap;
+use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::{
     BrokerObservation, LOG_END_INTERVAL, LogEnd, ProbeError, ProbeKind, Report,
 };
@@ -117,27 +117,64 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     snapshot
 }
 
-/// Returns the replicated partitions of pausing leaders that were not read in the last round before
-/// the pause. On large brokers, idle partitions take turns, and may have got a burst since.
+/// Returns the replicated partitions of unreachable leaders whose last reading does not show what an
+/// election would delete.
 fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) -> PartitionSet {
+    let readings = inputs.readings;
     let mut unknown = Vec::new();
-    for &leader in snapshot.loads.keys() {
-        if !votes::may_only_pause(leader, snapshot, policy) {
+    for (&leader, load) in &snapshot.loads {
+        let votes = votes::count_votes(leader, snapshot, policy);
+        if load.partitions_led == 0 || !votes.is_unreachable_for_majority() {
             continue;
         }
 
+        // The readings are this node's own, and it may have lost the leader before the others.
+        let own_report = snapshot.reports.get(&snapshot.taken_by);
+        let answered_at = own_report
+            .and_then(|own| own.report.brokers.get(&leader)?.last_success_sent_ago)
+            .map(|ago| inputs.now.minus(ago))
+            .unwrap_or_default();
+        let has_unread_writes = readings.has_unread_writes(leader, answered_at);
+
+        // On large brokers, idle partitions take turns. One that was not read in the last round
+        // before a pause may have got a burst since.
+        let may_only_pause = votes::may_only_pause(leader, snapshot, policy);
         let silent_for = votes::last_success_sent_ago(leader, snapshot, policy).unwrap_or_default();
         let oldest = inputs
             .now
             .minus(silent_for + LOG_END_INTERVAL + COPIED_WITHIN);
-        let log_ends = inputs.readings.log_ends.get(&leader);
+        let log_ends = readings.log_ends.get(&leader);
+
+        let mut behind = Vec::new();
+        let mut excess_records: u64 = 0;
         for (id, partition) in &snapshot.topology.partitions {
-            if partition.leader == Some(leader)
-                && partition.isr.len() > 1
-                && log_ends.is_none_or(|known| known.counted_until(id) < oldest)
-            {
-                unknown.push(*id);
+            if partition.leader != Some(leader) || partition.isr.len() < 2 {
+                continue;
             }
+
+            let missed_last_round =
+                may_only_pause && log_ends.is_none_or(|known| known.counted_until(id) < oldest);
+            if has_unread_writes || missed_last_round {
+                unknown.push(*id);
+                continue;
+            }
+
+            let followers = partition.isr.iter().filter(|member| **member != leader);
+            let excess_of_best = followers
+                .map(|&follower| {
+                    let gap = snapshot.gaps.get(id, follower).unwrap_or_default();
+                    readings.likely_excess_records(id, leader, follower, gap, answered_at)
+                })
+                .min()
+                .unwrap_or(0);
+            if excess_of_best > 0 {
+                behind.push(*id);
+                excess_records = excess_records.saturating_add(excess_of_best);
+            }
+        }
+
+        if excess_records > EXCESS_RECORDS_MAX {
+            unknown.extend(behind);
         }
     }
     unknown.into_iter().collect()

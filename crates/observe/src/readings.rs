@@ -10,6 +10,7 @@ mod log_ends;
 mod lost_records;
 mod stuck;
 mod throttles;
+mod unread_leader;
 mod waiting_writes;
 
 #[cfg(test)]

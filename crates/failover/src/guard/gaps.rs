@@ -11,7 +11,7 @@
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
 //! the followers have caught up, or a person insists as in `copying`. The same holds if the old
-//! leader takes records but cannot be read.
+//! leader cannot be read, and takes records or has taken some that no reading shows.
 //!
 //! An old leader also acknowledges `acks=1` records until it learns of the election, and then
 //! deletes them. Nothing limits that time if it is cut off from the controllers. So all plans but
@@ -173,9 +173,16 @@ impl PlanGaps {
                 OldLeader::NewlyUnreachable => {
                     gaps.likely
                         .add(gap.records.max(gap.lag_records), gap, follower);
-                    if is_outdated || can_wait || gaps.likely.exceeds_limit() {
+                    if can_wait || gaps.likely.exceeds_limit() {
                         gaps.awaited_leader = Some(leader);
                     }
+                    if is_outdated && !can_wait {
+                        gaps.unread_leaders.insert(leader);
+                    }
+                }
+                // It never answers the read before a step, so that alone says nothing new.
+                OldLeader::LongUnreachable if is_outdated && next_step.is_none() => {
+                    gaps.unread_leaders.insert(leader);
                 }
                 _ => {}
             }

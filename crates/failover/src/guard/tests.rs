@@ -685,11 +685,16 @@ fn plans_share_the_limit_of_their_failover() {
 }
 
 #[test]
-fn unread_partition_of_a_silent_leader_must_stay() {
-    let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
-    snapshot.unknown_gaps = [partition(0)].into_iter().collect();
-    let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
-    assert_eq!(objections, [Objection::GapUnknown(BrokerId(1))]);
+fn unknown_gap_of_an_unreachable_leader_needs_a_person() {
+    let later = "n1 sees b1 refused 10s\nn2 sees b1 refused 10s\nn3 sees b1 refused 10s\n";
+    for fixture in [refused(""), format!("{}{later}", refused(""))] {
+        let (plan, finding, mut snapshot, policy) = allowed_plan(&fixture);
+        snapshot.unknown_gaps = [partition(0)].into_iter().collect();
+
+        let ruling = guard(&plan, Some(&finding), &snapshot, &policy);
+        let cause = ruling.blocking_followers().map(|followers| followers.cause);
+        assert_eq!(cause, Some(CopyObstacle::UnreadLeader));
+    }
 }
 
 #[test]
@@ -1075,9 +1080,9 @@ fn gap_leaves_a_failover_to_a_person_until_a_crash() {
     let silent = crashed("").replace("refused", "timed-out");
     for failure in [refused(""), silent, cut_off_from_clients()] {
         let text = format!("{failure}{gap}");
-        allowed_plan(&text.replace("1101", "1100"));
+        let (plan, finding, ..) = allowed_plan(&text.replace("1101", "1100"));
 
-        let (plan, finding, snapshot, policy) = first_plan(&text);
+        let (snapshot, policy) = parse(&text);
         let ruling = guard(&plan, Some(&finding), &snapshot, &policy);
         assert_eq!(ruling.blocking_followers().unwrap().records, Some(1101));
     }

@@ -53,8 +53,8 @@ pub struct Snapshot {
     /// What in-sync followers lack of their leaders' logs. Those that lack nothing are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub gaps: PerReplica<Gap>,
-    /// Partitions whose gaps are not known, because their leader has stopped answering long after
-    /// its last reading.
+    /// Partitions whose gaps are not known, because their leader does not answer, and may have got
+    /// many records since its last reading.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
     pub unknown_gaps: PartitionSet,
     /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are

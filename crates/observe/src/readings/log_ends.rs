@@ -40,7 +40,7 @@ pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReplicaLogEnd {
     pub(crate) id: PartitionId,
-    end: LogEnd,
+    pub(super) end: LogEnd,
     pub(crate) requested_at: Timestamp,
     pub(crate) records_per_s: u64,
     pub(crate) growth: Growth,
@@ -312,6 +312,15 @@ impl BrokerLogEnds {
         self.index_of(partition)
             .and_then(|index| self.growth.get(index))
             .is_some_and(|growth| growth.has_outlasted_epoch)
+    }
+
+    /// Returns how fast a replica grew in the newest interval in which it grew, or 0 if it is idle.
+    pub(super) fn records_per_s(&self, partition: &PartitionId) -> u64 {
+        let rates = &self.records_per_s;
+        let index = rates.binary_search_by_key(partition, |(id, _)| *id).ok();
+        index
+            .and_then(|index| rates.get(index))
+            .map_or(0, |(_, rate)| *rate)
     }
 
     /// Returns how fast a replica grew before its newest reading.

@@ -1,0 +1,136 @@
+//! Tells from the logs of its followers whether the last reading of a leader still counts, after
+//! that leader has stopped answering.
+
+use super::Readings;
+use tanist_failover::timing::{COPIED_WITHIN, FENCED_WITHIN};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::gap::{Gap, partition_limit};
+
+impl Readings {
+    /// Returns whether clients have written to a leader after its last answer to this node. That
+    /// stays true when the followers stop growing, because they may only have lost the leader too.
+    pub(crate) fn has_unread_writes(&self, leader: BrokerId, answered_at: Timestamp) -> bool {
+        let Some(topology) = self.topology() else {
+            return false;
+        };
+        let after = answered_at.plus(COPIED_WITHIN);
+
+        let replicas = self
+            .log_ends
+            .keys()
+            .filter(|broker| **broker != leader)
+            .flat_map(|&broker| self.replicas_of(broker).map(move |log| (broker, log)));
+        replicas
+            .filter(|(_, log)| log.has_grown_after(after))
+            .any(|(follower, log)| {
+                let Some(partition) = topology.partitions.get(&log.id) else {
+                    return false;
+                };
+                // Coordinators also write to Kafka's own topics without a client.
+                let topic = topology.topics.get(&log.id.topic);
+                if partition.leader != Some(leader)
+                    || !partition.isr.contains(&follower)
+                    || !log.has_grown_under_leader(partition)
+                    || topic.is_some_and(|topic| topic.internal)
+                {
+                    return false;
+                }
+
+                // A follower that lags also grows without clients, but not far and not for long.
+                self.likely_log_end(&log.id, leader, after)
+                    .is_none_or(|end| log.end.offset > end)
+                    || log.has_grown_after(after.plus(FENCED_WITHIN))
+            })
+    }
+
+    /// Returns how many records beyond the limit a follower probably lacks, if it has lagged. It can
+    /// have all records of the leader's last reading, and still lack many later ones.
+    pub(crate) fn likely_excess_records(
+        &self,
+        id: &PartitionId,
+        leader: BrokerId,
+        follower: BrokerId,
+        gap: Gap,
+        answered_at: Timestamp,
+    ) -> u64 {
+        if !gap.lags_beyond_limit() {
+            return 0;
+        }
+
+        let end_of = |broker| self.log_end(id, broker).map(|(end, _)| end.offset);
+        let lacking = match (
+            end_of(follower),
+            self.likely_log_end(id, leader, answered_at),
+        ) {
+            // The reading has only met a batch on its way to the followers.
+            (Some(copied), _) if Some(copied) == end_of(leader) => 0,
+            (Some(copied), Some(likely)) => likely.0.saturating_sub(copied.0),
+            _ => gap.lag_records,
+        };
+        lacking.saturating_sub(gap.limit_records)
+    }
+
+    /// Returns where a log ended at this time, if its traffic has stayed as in its last reading.
+    fn likely_log_end(&self, id: &PartitionId, broker: BrokerId, at: Timestamp) -> Option<Offset> {
+        let logs = self.log_ends.get(&broker)?;
+        let (end, read_at) = logs.get(id)?;
+        let records_per_s = partition_limit(logs.records_per_s(id));
+        let records = u128::from(records_per_s) * at.since(read_at).as_millis() / 1000;
+        let records = u64::try_from(records).unwrap_or(u64::MAX);
+        Some(Offset(end.offset.0.saturating_add(records)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_failover::fixture::{offsets_reading, partition, topology_reading};
+    use tanist_model::basics::ids::LeaderEpoch;
+    use tanist_model::failover::observation::LogEnd;
+
+    /// b1 gets 1,000 records a second, and answers last at 10 s with a log end of 10,000. `follower`
+    /// has the readings of b2, each as a second and a log end.
+    fn has_unread_writes(follower: &[(u64, u64)]) -> bool {
+        let at = |seconds| Timestamp::default().plus(std::time::Duration::from_secs(seconds));
+        let mut readings = Readings::default();
+        let cluster = "broker b1\nbroker b2\np0 led b1 of 1,2 isr 1,2 e 0\n";
+        readings.note_topology(&topology_reading(cluster, at(1)));
+
+        for (broker, ends) in [(1, [(5, 5_000), (10, 10_000)].as_slice()), (2, follower)] {
+            for &(second, offset) in ends {
+                let end = LogEnd {
+                    offset: Offset(offset),
+                    leader_epoch: Some(LeaderEpoch(0)),
+                };
+                let ends = [(partition(0), end)].into();
+                readings.note_offsets(&offsets_reading(broker, at(second), ends));
+            }
+        }
+        readings.has_unread_writes(BrokerId(1), at(10))
+    }
+
+    #[test]
+    fn writes_are_remembered_after_followers_stop() {
+        assert!(has_unread_writes(&[
+            (13, 13_000),
+            (14, 14_000),
+            (60, 14_000)
+        ]));
+    }
+
+    #[test]
+    fn follower_that_catches_up_shows_no_writes() {
+        assert!(!has_unread_writes(&[
+            (13, 8_000),
+            (16, 10_200),
+            (60, 10_200)
+        ]));
+    }
+
+    #[test]
+    fn trickle_counts_once_catching_up_would_be_over() {
+        assert!(!has_unread_writes(&[(13, 10_003), (14, 10_004)]));
+        assert!(has_unread_writes(&[(25, 10_015), (30, 10_020)]));
+    }
+}
