@@ -153,10 +153,10 @@ impl State {
     pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
         let id = record.incident.map(ChangeId);
         let was_done = self.is_change_done(id);
-        let was_demoting = !self.running_demotion(id).is_empty();
+        let was_demoting = !self.approved_demotion(id).is_empty();
         self.update_changes(record, change);
         if !was_demoting {
-            self.take_back_rejections(&self.running_demotion(id));
+            self.take_back_rejections(&self.approved_demotion(id));
         }
 
         let has_begun = matches!(change, ChangeRecord::Began { .. });
@@ -169,10 +169,11 @@ impl State {
         }
     }
 
-    /// Returns the brokers of this change, if it is a demotion that may run.
-    fn running_demotion(&self, id: Option<ChangeId>) -> BTreeSet<BrokerId> {
+    /// Returns the brokers of this change, if it is a demotion that may run. One that has nothing to
+    /// move is done at once.
+    fn approved_demotion(&self, id: Option<ChangeId>) -> BTreeSet<BrokerId> {
         if let Some(change) = id.and_then(|id| self.changes.get(&id))
-            && change.status == ChangeStatus::Running
+            && matches!(change.status, ChangeStatus::Running | ChangeStatus::Done)
             && let ChangeRequest::Demote { brokers, .. } = &change.plan.request
         {
             return brokers.clone();
