@@ -229,6 +229,7 @@ impl PlanGaps {
             Origin::Change { despite, .. } => despite.contains(&cause),
             _ => approved == Some(cause),
         };
+        let accepts_gap = is_accepted(CopyObstacle::Gap);
         // A plan is approved with one cause, and both of these mean a loss of unknown size.
         let accepts_unknown_loss = is_accepted(CopyObstacle::UnreadLeader)
             || is_accepted(CopyObstacle::LeaderLacksMetadata);
@@ -248,15 +249,13 @@ impl PlanGaps {
                 self.overtaken.followers,
                 Some(self.overtaken.records),
             )
-        } else if is_accepted(CopyObstacle::Gap) {
-            None
-        } else if self.known.exceeds_limit() {
+        } else if self.known.exceeds_limit() && !accepts_gap {
             wait_for(
                 CopyObstacle::Gap,
                 self.known.followers,
                 Some(self.known.records),
             )
-        } else if !self.unread_leaders.is_empty() && !accepts_unknown_loss {
+        } else if !self.unread_leaders.is_empty() && !accepts_gap && !accepts_unknown_loss {
             wait_for(CopyObstacle::UnreadLeader, self.unread_leaders, None)
         } else if !self.leaders_without_metadata.is_empty() && !accepts_unknown_loss {
             wait_for(
@@ -264,6 +263,8 @@ impl PlanGaps {
                 self.leaders_without_metadata,
                 None,
             )
+        } else if accepts_gap {
+            None
         } else {
             self.awaited_leader.map(Objection::GapUnknown)
         }
