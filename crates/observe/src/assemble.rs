@@ -152,9 +152,10 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
                 continue;
             }
 
-            let missed_last_round =
-                may_only_pause && log_ends.is_none_or(|known| known.counted_until(id) < oldest);
-            if has_unread_writes || missed_last_round {
+            // After its restart, this node has no reading of a leader that it cannot reach.
+            let lacks_reading =
+                log_ends.is_none_or(|known| may_only_pause && known.counted_until(id) < oldest);
+            if has_unread_writes || lacks_reading {
                 unknown.push(*id);
                 continue;
             }
