@@ -80,6 +80,8 @@ pub(super) struct World {
     held_log_ends: Vec<FreshLogEndsReading>,
     /// The brokers that have yet to answer a sample.
     sampled: Vec<BrokerId>,
+    /// Whether a step waits for the metadata lag.
+    is_lag_wanted: bool,
     /// The other extra probes.
     pub(super) probes: Vec<ProbeRequest>,
     /// The requests to the language model.
@@ -174,6 +176,7 @@ impl World {
             topology_requests: Vec::new(),
             held_log_ends: Vec::new(),
             sampled: Vec::new(),
+            is_lag_wanted: false,
             probes: Vec::new(),
             briefs: Vec::new(),
             planning_jobs: Vec::new(),
@@ -235,6 +238,9 @@ impl World {
             let reading = offsets_reading(broker.0, self.now().at, self.log_ends_of(broker));
             self.fact(Fact::Sample(reading));
         }
+        if std::mem::take(&mut self.is_lag_wanted) {
+            self.metadata_lag();
+        }
     }
 
     fn note_probe(&mut self, probe: ProbeRequest) {
@@ -255,6 +261,10 @@ impl World {
         }
         if let ProbeRequest::Sample(sample) = &probe {
             self.sampled.extend(sample.keys());
+        }
+        // Before a step, this request follows the one for the log ends.
+        if matches!(probe, ProbeRequest::Quorum { .. }) && !self.sampled.is_empty() {
+            self.is_lag_wanted = true;
         }
         self.probes.push(probe);
     }
