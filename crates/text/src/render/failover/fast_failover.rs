@@ -46,7 +46,7 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
             "a replication throttle could delay the broker's return to the ISR"
         }
         NoFastFailover::CoordinatorWouldReload => {
-            "transaction coordinators would need longer than that to load __transaction_state again"
+            "transaction coordinators would load __transaction_state again, which takes even longer"
         }
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
         NoFastFailover::OnlyOtherCopy => {

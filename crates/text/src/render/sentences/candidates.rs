@@ -57,7 +57,7 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::NotInIsr => "it was not in the ISR",
         Ineligible::LogEndUnknown => "its log end offset was unknown",
         Ineligible::GapUnknown => {
-            "the old leader could still have been running, with too many records that a follower lacked"
+            "the old leader may still be running, and may have many records that a follower lacks"
         }
         Ineligible::KeepsReturning => {
             "another tool had moved the partition back to the failed broker twice"

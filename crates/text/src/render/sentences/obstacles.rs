@@ -383,7 +383,7 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
         CopyObstacle::LeaderLacksMetadata => {
             return format!(
                 "after an election, acks=1 records could be lost and acks=all writes could stop, \
-                 because {}: check its disk and its connection to the controllers",
+                 because {}: check the disks, and the connections to Kafka's controllers",
                 copy_obstacle(followers)
             );
         }
@@ -425,7 +425,7 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
         }
         CopyObstacle::UnreadLeader => format!("Tanist cannot read the log ends of {brokers}"),
         CopyObstacle::LeaderLacksMetadata => {
-            format!("{brokers} {does} not seem to follow Kafka's metadata log")
+            format!("Tanist cannot confirm that the metadata of {brokers} is up to date")
         }
         CopyObstacle::Stalled => format!("{brokers} {does} not copy from several leaders"),
         CopyObstacle::LeftIsrs => format!("{brokers} {does} not seem to copy from other brokers"),
