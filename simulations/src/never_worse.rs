@@ -72,7 +72,10 @@ impl Difference {
         let [own, other] = [with_tanist, kafka_alone].map(|run| run.kafka.truth());
         let mut difference = Self {
             more_lost_acks_all: excess(own.lost_records(), other.lost_records()),
-            more_lost_acks_one: excess(own.lost_unreplicated(), other.lost_unreplicated()),
+            more_lost_acks_one: excess(
+                own.lost_unreplicated_by_now(),
+                other.lost_unreplicated_by_now(),
+            ),
             ..Self::default()
         };
         let loser = if difference.more_lost_acks_one > 0 {

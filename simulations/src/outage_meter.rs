@@ -163,7 +163,7 @@ impl OutageMeter {
             acks_all_unavailable: last.acks_all_unavailable.outage(now),
             acknowledged_records: truth.acknowledged_records(),
             lost_records: truth.lost_records(),
-            lost_acks_one_records: truth.lost_unreplicated(),
+            lost_acks_one_records: truth.lost_unreplicated_by_now(),
             resolution: self.resolution,
         }
     }

@@ -287,7 +287,7 @@ impl Kafka {
 
     /// Returns an old leader that still takes records from its connected clients, because it does
     /// not read the metadata log. The model leaves out the moment that other leaders need.
-    fn deposed_leader(&self, partition: &Partition) -> Option<BrokerId> {
+    pub(super) fn deposed_leader(&self, partition: &Partition) -> Option<BrokerId> {
         partition
             .replicas
             .iter()

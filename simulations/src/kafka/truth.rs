@@ -9,6 +9,7 @@ use super::fault::{FaultKind, FaultTarget, Listener};
 use super::partition_change::PartitionState;
 use super::protocol::{Acks, CallId, Client, RecordId};
 use super::recent_state::KEPT_FOR;
+use super::replication::whole_records;
 use super::spec::{Version, WriteRate};
 use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica, UncleanElection};
@@ -533,6 +534,21 @@ impl Truth<'_> {
     /// Records below the high watermark are not counted. Only an unclean election can lose them.
     pub fn lost_unreplicated(&self) -> u64 {
         self.kafka.lost_unreplicated
+    }
+
+    /// Adds what old leaders have acknowledged since their logs were last brought up to date. Two
+    /// runs can be compared only with that, because each does so at other times.
+    pub(crate) fn lost_unreplicated_by_now(&self) -> u64 {
+        let kafka = self.kafka;
+        let partitions = kafka.partitions.iter();
+        partitions
+            .filter(|partition| kafka.deposed_leader(partition).is_some())
+            .map(|partition| {
+                let span = kafka.now.since(partition.written_until);
+                let mut carried = partition.partial_records.1;
+                whole_records(&mut carried, partition.write_rate.acks_one_per_s, span)
+            })
+            .fold(self.lost_unreplicated(), u64::saturating_add)
     }
 
     /// Returns the elections that have deleted such records, oldest first.
