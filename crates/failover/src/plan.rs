@@ -23,8 +23,8 @@ pub use self::restore::{is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::detect::BrokerHealth;
 use super::policy::{Policy, digest_of};
-use super::votes::count_votes;
 pub use super::votes::healthy_for;
+use super::votes::{count_votes, is_lagging};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::basics::risk::Risk;
 use tanist_model::failover::decision::NoPlan;
@@ -259,12 +259,13 @@ impl<'a> PlanBuilder<'a> {
             choose_leaders(&self.failed(), &left, self.finding, snapshot, self.policy)
         };
 
-        // The cause of refused connections is known in a moment. After a crash, one plan for all
-        // partitions is faster than two. If only clients have lost the broker, a removal would
-        // pause writes for the lag.
+        // The cause is known in a moment if connections are refused, or the broker still follows the
+        // metadata log. After a crash, one plan for all partitions is faster than two. If only
+        // clients have lost the broker, a removal would pause writes for the lag.
         if self.finding.kind == FindingKind::LeaderUnreachable
             && !chosen.with_unknown_gap.is_empty()
-            && count_votes(broker, snapshot, self.policy).mostly_refused()
+            && (count_votes(broker, snapshot, self.policy).mostly_refused()
+                || !is_lagging(broker, snapshot, self.policy))
         {
             let waiting = chosen.with_unknown_gap.iter().copied().collect();
             return Err(NoPlan::ElectionPostponed(Ineligible::GapUnknown, waiting));
