@@ -126,7 +126,10 @@ pub(crate) async fn person_who_insists_is_told_the_loss(testbed: &AutoTestbed) {
     let counted = usize::try_from(counted).unwrap();
     assert!((lost / 2..=lost).contains(&counted), "{counted} of {lost}");
 
-    testbed.says(&["failback", "b1"]).await;
+    // b1 could not fetch from its new leader at first. If a reading has seen that, the failback waits
+    // for the next one.
+    let failback = testbed.trio.run_command(1, &["failback", "b1"]).await;
+    println!("{}", failback.unwrap().stdout);
     testbed.failed_back(&loaded).await;
     testbed.end(loaded).await;
 }
