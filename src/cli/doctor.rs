@@ -10,7 +10,8 @@ use super::client::{ApiEndpoint, ask_status};
 use super::progress_bar::ProgressBar;
 use super::standard_output::StandardOutput;
 use crate::adapters::kafka::wire::{
-    ClusterView, Connection, LogDir, ResponseError, Rights, WireError, is_denial,
+    ClusterView, Configured, Connection, LogDir, LoginError, RegisteredBroker, ResponseError,
+    Rights, Setting, WireError, is_denial,
 };
 use crate::command_language::address::ApiAddress;
 use crate::command_language::assistant::chat_tools;
@@ -24,7 +25,10 @@ use crate::node::data_dir::read_cluster_id;
 use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_change_planner::tanist_settings::with_changed_settings;
-use tanist_model::answer::checkup::{Checkup, CheckupSettings, ModeSource};
+use tanist_model::answer::advice::KafkaTimeout;
+use tanist_model::answer::checkup::{
+    AddressProblem, Checkup, CheckupSettings, ModeSource, UnusableBroker,
+};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::BrokerId;
@@ -116,7 +120,7 @@ async fn resources_safe_to_extend(
 }
 
 /// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, a broker cannot
-/// be reached, or the language model is not good enough.
+/// be used, or the language model is not good enough.
 pub(super) async fn run(
     settings: &Settings,
     mode_source: ModeSource,
@@ -170,15 +174,7 @@ pub(super) async fn run(
         failover_waits: settings.policy.llm.failover_waits,
         isolate_after: settings.isolate.after_if_set(),
     };
-    let (connections, unreachable) = connect_to_all(&kafka, &cluster).await;
-    let hidden_partitions = hidden_partitions(&connections).await;
-    let broker_timeouts = read_timeouts(connections, &cluster).await;
-    let checkup = Checkup {
-        hidden_partitions,
-        unreachable,
-        broker_timeouts,
-        ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await
-    };
+    let checkup = check_all_brokers(&kafka, &connection, cluster, known).await;
 
     let answer = OperatorResponse::Checkup(Box::new(conclude(checkup)));
     let status = style.print(&answer, &mut StandardOutput)?;
@@ -193,29 +189,122 @@ pub(super) async fn run(
     })
 }
 
-/// Tries the advertised address of each broker that runs. Returns the connections, and the
-/// addresses that do not answer.
+/// Adds what needs a connection to each broker to the checkup that a node makes too.
+async fn check_all_brokers(
+    kafka: &KafkaAccess,
+    connection: &Connection,
+    cluster: ClusterView,
+    known: CheckupSettings,
+) -> Checkup {
+    let (connections, unusable_brokers) = connect_to_all(kafka, &cluster).await;
+    let hidden_partitions = hidden_partitions(&connections).await;
+    let broker_timeouts = read_timeouts(connections, &cluster).await;
+
+    Checkup {
+        hidden_partitions,
+        unusable_brokers,
+        broker_timeouts,
+        ..check(kafka, connection, cluster, known, Rights::ReadWrite).await
+    }
+}
+
+/// Tries the advertised address of each broker that runs. Returns the connections, and the brokers
+/// without one.
 async fn connect_to_all(
     kafka: &KafkaAccess,
     cluster: &ClusterView,
-) -> (BTreeMap<BrokerId, Connection>, BTreeMap<BrokerId, String>) {
+) -> (
+    BTreeMap<BrokerId, Connection>,
+    BTreeMap<BrokerId, UnusableBroker>,
+) {
     let running = cluster.nodes.iter().filter(|node| !node.fenced);
-    let tries = running
-        .clone()
-        .map(|node| Connection::open(&node.endpoint, &kafka.connect));
+    let tries = running.clone().map(|node| connect_to(kafka, node, cluster));
     let results = join_all(tries).await;
 
     let mut connections = BTreeMap::new();
-    let mut unreachable = BTreeMap::new();
+    let mut unusable = BTreeMap::new();
     for (node, opened) in running.zip(results) {
-        if let Ok(connection) = opened {
-            connections.insert(BrokerId(node.id), connection);
-        } else {
-            unreachable.insert(BrokerId(node.id), node.endpoint.to_string());
+        match opened {
+            Ok(connection) => {
+                connections.insert(BrokerId(node.id), connection);
+            }
+            Err(problem) => {
+                let address = node.endpoint.to_string();
+                unusable.insert(BrokerId(node.id), UnusableBroker { address, problem });
+            }
         }
     }
 
-    (connections, unreachable)
+    (connections, unusable)
+}
+
+async fn connect_to(
+    kafka: &KafkaAccess,
+    broker: &RegisteredBroker,
+    cluster: &ClusterView,
+) -> Result<Connection, AddressProblem> {
+    let connection = Connection::open(&broker.endpoint, &kafka.connect)
+        .await
+        .map_err(|error| address_problem(&error))?;
+
+    match other_broker(&connection, broker.id, cluster).await {
+        Some(other) => Err(AddressProblem::OtherBroker(other)),
+        None => Ok(connection),
+    }
+}
+
+fn address_problem(error: &WireError) -> AddressProblem {
+    match error {
+        WireError::Unreachable { why, .. } => AddressProblem::Unreachable(why.to_string()),
+        // The whole error advises another password, but a broker has just accepted this one.
+        WireError::LoginFailed {
+            error: LoginError {
+                refusal: Some(why), ..
+            },
+            ..
+        } => AddressProblem::LoginRefused(why.clone()),
+        _ => AddressProblem::Failed(error.to_string()),
+    }
+}
+
+/// Returns the broker that answers on this connection, if it is known not to be the expected one.
+///
+/// No answer names its sender, but a broker describes only its own settings. A refusal alone proves
+/// nothing, because a managed service may refuse the settings of all brokers.
+async fn other_broker(
+    connection: &Connection,
+    expected: i32,
+    cluster: &ClusterView,
+) -> Option<BrokerId> {
+    let names = [KafkaTimeout::BrokerSession.name()];
+    let own = [Configured::Broker(expected)];
+    let answer = connection
+        .settings(&own, &names, DOCTOR_TIMEOUT)
+        .await
+        .ok()?;
+    // A broker logs each wrong ID, so do not ask a healthy one about the others.
+    if answer.body.refused.is_empty() {
+        return None;
+    }
+
+    let all: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|node| Configured::Broker(node.id))
+        .collect();
+    let answer = connection
+        .settings(&all, &names, DOCTOR_TIMEOUT)
+        .await
+        .ok()?;
+    match answer.body.found.as_slice() {
+        [
+            Setting {
+                of: Configured::Broker(id),
+                ..
+            },
+        ] if *id != expected => Some(BrokerId(*id)),
+        _ => None,
+    }
 }
 
 /// Looks for replicas of topics that this user may not describe. A broker that does not list its

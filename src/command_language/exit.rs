@@ -96,7 +96,7 @@ impl ExitStatus {
                 Self::Yes
             }
             OperatorResponse::Checkup(view)
-                if !view.checkup.lacks_rights() && view.checkup.unreachable.is_empty() =>
+                if !view.checkup.lacks_rights() && view.checkup.unusable_brokers.is_empty() =>
             {
                 Self::Yes
             }

@@ -58,8 +58,8 @@ pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) 
         .ok()?
 }
 
-/// Asks one broker. The caller adds what needs all of them: `hidden_partitions`, `unreachable` and
-/// `broker_timeouts`.
+/// Asks one broker. The caller adds what needs all of them: `hidden_partitions`,
+/// `unusable_brokers` and `broker_timeouts`.
 pub(crate) async fn check(
     kafka: &KafkaAccess,
     connection: &Connection,
@@ -152,7 +152,7 @@ pub(crate) async fn check(
         lacks_other_replicas,
         no_offsets_topic,
         hidden_partitions: None,
-        unreachable: BTreeMap::new(),
+        unusable_brokers: BTreeMap::new(),
         broker_timeouts: Vec::new(),
         access: access.into(),
         session_timeout,

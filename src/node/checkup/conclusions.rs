@@ -96,7 +96,7 @@ mod tests {
             lacks_other_replicas: false,
             no_offsets_topic: None,
             hidden_partitions: None,
-            unreachable: BTreeMap::new(),
+            unusable_brokers: BTreeMap::new(),
             broker_timeouts: Vec::new(),
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,

@@ -35,7 +35,7 @@ fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
         lacks_other_replicas: false,
         no_offsets_topic: None,
         hidden_partitions: None,
-        unreachable: BTreeMap::new(),
+        unusable_brokers: BTreeMap::new(),
         broker_timeouts: Vec::new(),
         session_timeout: DEFAULT_SESSION_TIMEOUT,
         access,

@@ -39,9 +39,9 @@ pub struct Checkup {
     pub no_offsets_topic: Option<NoOffsetsTopic>,
     #[serde(default)]
     pub hidden_partitions: Option<HiddenPartitions>,
-    /// The brokers that Kafka lists as running, but that do not answer at their advertised address,
-    /// with that address. Only `tanist doctor` tries this, because a node sees it all the time.
-    pub unreachable: BTreeMap<BrokerId, String>,
+    /// The brokers that Kafka lists as running, but that Tanist cannot use at their advertised
+    /// address. Only `tanist doctor` tries the addresses.
+    pub unusable_brokers: BTreeMap<BrokerId, UnusableBroker>,
     /// The timeouts that Tanist recommends for lost hosts, with the brokers' values.
     #[serde(default)]
     pub broker_timeouts: Vec<BrokerTimeout>,
@@ -55,6 +55,27 @@ pub struct Checkup {
     pub unneeded_topic_rights: Vec<String>,
     /// The settings that decide what Tanist does after a failure.
     pub settings: CheckupSettings,
+}
+
+/// A broker that Tanist cannot use at the address that it tells clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnusableBroker {
+    pub address: String,
+    pub problem: AddressProblem,
+}
+
+/// What has happened at the advertised address of a broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AddressProblem {
+    /// There is no connection, for this reason.
+    Unreachable(String),
+    /// The broker refuses the user, password or token, and gives this reason.
+    LoginRefused(String),
+    /// This broker answers instead.
+    OtherBroker(BrokerId),
+    /// Any other error, for example of TLS.
+    Failed(String),
 }
 
 /// The estimated CPU time that a trio costs an average broker, in thousandths of a core.

@@ -283,7 +283,7 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
             "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the \
              brokers' sasl.oauthbearer settings, and check the clocks"
         );
-        return LoginError::new(LoginFailure::CredentialsRefused, text);
+        return LoginError::credentials_refused(reason, text);
     }
 
     let hint = match sasl.mechanism {
@@ -300,7 +300,7 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
         sasl.password_file.display()
     );
 
-    LoginError::new(LoginFailure::CredentialsRefused, text)
+    LoginError::credentials_refused(reason, text)
 }
 
 fn sasl_error(error: &SessionError) -> LoginError {

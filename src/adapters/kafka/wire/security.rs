@@ -85,6 +85,8 @@ pub struct SaslOptions {
 #[error("{text}")]
 pub struct LoginError {
     pub failure: LoginFailure,
+    /// The broker's own words, if it has refused the credentials.
+    pub refusal: Option<String>,
     text: String,
 }
 
@@ -92,7 +94,16 @@ impl LoginError {
     pub(super) fn new(failure: LoginFailure, text: impl Into<String>) -> Self {
         Self {
             failure,
+            refusal: None,
             text: text.into(),
+        }
+    }
+
+    pub(super) fn credentials_refused(refusal: String, text: String) -> Self {
+        Self {
+            failure: LoginFailure::CredentialsRefused,
+            refusal: Some(refusal),
+            text,
         }
     }
 }

@@ -10,9 +10,11 @@ use crate::render::formatting::{count_text, escape, join_and, table, table_text,
 use crate::render::kafka::timeouts::timeout_advice;
 use crate::{Text, ToText, actions, text};
 use tanist_model::answer::checkup::{
-    Ability, Access, Checkup, CheckupView, Improvement, ModeSource, ReadingLoad,
+    Ability, Access, AddressProblem, Checkup, CheckupView, Improvement, ModeSource, ReadingLoad,
+    UnusableBroker,
 };
 use tanist_model::answer::risk::Risk;
+use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::outlook::{BrokerFailure, Outage};
 use tanist_model::settings::mode::Mode;
 
@@ -41,12 +43,8 @@ pub fn checkup(view: &CheckupView, style: Style) -> Text {
         text.push(&wrap(&reading_load(load), style));
     }
 
-    for (broker, address) in &checkup.unreachable {
-        let problem = format!(
-            "{broker} tells clients to use {}, which Tanist cannot reach. Check that it runs, \
-             and its advertised.listeners.",
-            escape(address)
-        );
+    for (broker, unusable) in &checkup.unusable_brokers {
+        let problem = unusable_broker(*broker, unusable);
         text.push(&text!("\n{}", wrap(&problem, style)));
     }
 
@@ -101,7 +99,9 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
         checkup.access.get(&Ability::MoveLeadership),
     ) {
         _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",
-        _ if checkup.hidden_partitions.is_some() => "Tanist can watch only a part of this cluster",
+        _ if checkup.hidden_partitions.is_some() || !checkup.unusable_brokers.is_empty() => {
+            "Tanist can watch only a part of this cluster"
+        }
         _ if checkup.lacks_other_replicas => {
             "Tanist can watch this cluster, but a failover cannot help: no other broker can lead"
         }
@@ -122,6 +122,28 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
         (Mode::Approve | Mode::Auto, _) => {
             "It is not known whether Tanist can move leadership on this cluster"
         }
+    }
+}
+
+fn unusable_broker(broker: BrokerId, unusable: &UnusableBroker) -> String {
+    let address = escape(&unusable.address);
+    match &unusable.problem {
+        AddressProblem::Unreachable(why) => format!(
+            "{broker} tells clients to use {address}, which Tanist cannot reach ({}). Check that \
+             it runs, and its advertised.listeners.",
+            escape(why)
+        ),
+        AddressProblem::LoginRefused(why) => format!(
+            "{broker} at {address} refuses a login that another broker accepts ({}). Read the log \
+             of {broker}, and compare its SASL settings with those of the other brokers.",
+            escape(why)
+        ),
+        AddressProblem::OtherBroker(other) => format!(
+            "{broker} tells clients to use {address}, but {other} answers there. Clients that \
+             connect like Tanist cannot use the partitions that {broker} leads. Correct its \
+             advertised.listeners, or the proxy or load balancer at that address."
+        ),
+        AddressProblem::Failed(error) => format!("Tanist cannot use {broker}: {}.", escape(error)),
     }
 }
 
