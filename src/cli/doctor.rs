@@ -120,7 +120,7 @@ async fn resources_safe_to_extend(
 }
 
 /// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, a broker cannot
-/// be used, or the language model is not good enough.
+/// be used, the cluster allows no failovers, or the language model is not good enough.
 pub(super) async fn run(
     settings: &Settings,
     mode_source: ModeSource,

@@ -95,11 +95,7 @@ impl ExitStatus {
             {
                 Self::Yes
             }
-            OperatorResponse::Checkup(view)
-                if !view.checkup.lacks_rights() && view.checkup.unusable_brokers.is_empty() =>
-            {
-                Self::Yes
-            }
+            OperatorResponse::Checkup(view) if view.checkup.has_passed() => Self::Yes,
             OperatorResponse::AlertsTested(results)
                 if results.iter().all(|result| result.problem.is_none()) =>
             {

@@ -82,12 +82,25 @@ pub(crate) async fn check(
         Err(error) => TopicAccess::all(&access_of(error)),
     };
     let changes = |ability| change_access(ability, connection, allowed.as_ref());
-    let move_leadership = changes(Ability::MoveLeadership);
+    let describe = right_access(allowed.as_ref(), Operation::Describe);
+    let quorum = given_right(access(&connection.quorum(DOCTOR_TIMEOUT).await), &describe);
+    let reassignments = given_right(
+        access(&connection.reassignments(DOCTOR_TIMEOUT).await),
+        &describe,
+    );
+    let log_dirs = given_right(
+        access(&connection.log_dirs(DOCTOR_TIMEOUT).await),
+        &describe,
+    );
+
+    let move_leadership = match changes(Ability::MoveLeadership) {
+        Access::Allowed => check_moves(kafka, &quorum, rights).await,
+        not_allowed => not_allowed,
+    };
     let remove_from_isr = match &move_leadership {
-        Access::Allowed if rights == Rights::ReadWrite => check_isr_removal(kafka.clone()).await,
-        Access::Allowed => {
-            Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned())
-        }
+        // That request names each partition several times, which is not documented, so a Kafka
+        // release or a managed service may refuse it.
+        Access::Allowed => try_reassignment(kafka, 2).await,
         not_allowed => not_allowed.clone(),
     };
 
@@ -95,18 +108,9 @@ pub(crate) async fn check(
         (Ability::ReadMetadata, access(&topology)),
         (Ability::ReadTopicSettings, metadata.settings),
         (Ability::ReadLogEnds, metadata.log_ends),
-        (
-            Ability::ReadQuorum,
-            access(&connection.quorum(DOCTOR_TIMEOUT).await),
-        ),
-        (
-            Ability::ReadReassignments,
-            access(&connection.reassignments(DOCTOR_TIMEOUT).await),
-        ),
-        (
-            Ability::ReadLogDirs,
-            access(&connection.log_dirs(DOCTOR_TIMEOUT).await),
-        ),
+        (Ability::ReadQuorum, quorum),
+        (Ability::ReadReassignments, reassignments),
+        (Ability::ReadLogDirs, log_dirs),
         (Ability::MoveLeadership, move_leadership),
         (Ability::RemoveFromIsr, remove_from_isr),
         (Ability::AddPartitions, metadata.add_partitions),
@@ -476,35 +480,54 @@ async fn check_topics(
     }
 }
 
-/// Returns whether Kafka would carry out a request that changes it. Never tries.
+/// Returns whether the cluster offers the requests of a change, and the user has the right for
+/// them. Never tries.
 fn change_access(
     ability: Ability,
     connection: &Connection,
     allowed: Result<&Allowed, &WireError>,
 ) -> Access {
-    let (operation, api) = match ability {
-        Ability::CreateTopics => (Operation::Create, Api::CreateTopics),
-        Ability::ThrottleCopies => (Operation::AlterConfigs, Api::IncrementalAlterConfigs),
-        _ => (Operation::Alter, Api::AlterPartitionReassignments),
+    let (operation, apis): (_, &[Api]) = match ability {
+        Ability::CreateTopics => (Operation::Create, &[Api::CreateTopics]),
+        Ability::ThrottleCopies => (Operation::AlterConfigs, &[Api::IncrementalAlterConfigs]),
+        _ => (
+            Operation::Alter,
+            &[Api::AlterPartitionReassignments, Api::ElectLeaders],
+        ),
     };
-    if connection.features().agreed(api).is_none() {
+    if apis
+        .iter()
+        .any(|api| connection.features().agreed(*api).is_none())
+    {
         return Access::NotOffered;
     }
     right_access(allowed, operation)
 }
 
-/// Finds out whether Kafka accepts the request that takes a failed broker out of the ISR. It names
-/// each partition several times, which is not documented, so a Kafka release or a managed service
-/// may refuse it.
-///
-/// The partition in this request does not exist, so Kafka changes nothing.
-async fn check_isr_removal(kafka: KafkaAccess) -> Access {
-    let kafka = kafka.with_rights(Rights::ReadWrite);
+/// Finds out whether a user with the right to move leadership can do so. The guard holds every plan
+/// back while `DescribeQuorum` fails, and an election begins with a reassignment.
+async fn check_moves(kafka: &KafkaAccess, quorum: &Access, rights: Rights) -> Access {
+    match quorum {
+        Access::Allowed if rights == Rights::ReadWrite => try_reassignment(kafka, 1).await,
+        Access::Allowed => {
+            Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned())
+        }
+        Access::Unanswered(_) => quorum.clone(),
+        Access::MissingRight | Access::NotOffered | Access::Refused(_) => {
+            Access::Refused("it hides its controllers by refusing DescribeQuorum".to_owned())
+        }
+    }
+}
+
+/// Finds out whether Kafka accepts a reassignment that names one partition `count` times, from a
+/// user who has the right for it. The partition does not exist, so Kafka changes nothing.
+async fn try_reassignment(kafka: &KafkaAccess, count: usize) -> Access {
+    let kafka = kafka.clone().with_rights(Rights::ReadWrite);
     let order = Order {
         partition: TopicPartition::new(UNUSED_NAME, 0),
         replicas: Some(vec![0]),
     };
-    let orders = [order.clone(), order];
+    let orders = vec![order; count];
     let mut access = Access::Unanswered("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
         let answer = async {
@@ -514,21 +537,18 @@ async fn check_isr_removal(kafka: KafkaAccess) -> Access {
                 .await
         };
         access = match answer.await {
-            Ok(answer) => return isr_removal_access(&answer.body),
-            // Only the active controller answers.
-            Err(WireError::Refused { code, message, .. })
-                if code != ResponseError::NotController =>
-            {
-                return Access::Refused(message.unwrap_or_else(|| code.to_string()));
-            }
-            Err(error) => access_of(&error),
+            Ok(answer) => return reassignment_access(&answer.body, count),
+            Err(error) => given_right(access_of(&error), &Access::Allowed),
         };
+        if !matches!(access, Access::Unanswered(_)) {
+            break;
+        }
     }
 
     access
 }
 
-pub(crate) fn isr_removal_access(outcomes: &[PartitionOutcome]) -> Access {
+fn reassignment_access(outcomes: &[PartitionOutcome], count: usize) -> Access {
     let expected = Some(ResponseError::UnknownTopicOrPartition);
     match outcomes.iter().find(|outcome| outcome.error != expected) {
         Some(PartitionOutcome {
@@ -536,8 +556,8 @@ pub(crate) fn isr_removal_access(outcomes: &[PartitionOutcome]) -> Access {
             message,
             ..
         }) => Access::Refused(message.clone().unwrap_or_else(|| code.to_string())),
-        None if outcomes.len() == 2 => Access::Allowed,
-        _ => Access::Refused("it ignores the second change of a partition".to_owned()),
+        None if outcomes.len() == count => Access::Allowed,
+        _ => Access::Refused("it ignores a change of a partition".to_owned()),
     }
 }
 
@@ -549,6 +569,16 @@ fn right_access(allowed: Result<&Allowed, &WireError>, operation: Operation) -> 
     }
 }
 
+/// Corrects a denial if Kafka says that the user has the right. The service then denies the request
+/// for its own reasons, and no ACL would help.
+fn given_right(access: Access, right: &Access) -> Access {
+    if access == Access::MissingRight && *right == Access::Allowed {
+        Access::Refused("it denies the request although this user has the right".to_owned())
+    } else {
+        access
+    }
+}
+
 pub(crate) fn access<T>(answer: &Result<T, WireError>) -> Access {
     answer.as_ref().map_or_else(access_of, |_| Access::Allowed)
 }
@@ -557,6 +587,9 @@ fn access_of(error: &WireError) -> Access {
     match error {
         WireError::Denied { .. } => Access::MissingRight,
         WireError::Unsupported { .. } => Access::NotOffered,
+        WireError::Refused { code, message, .. } if !code.is_retriable() => {
+            Access::Refused(message.clone().unwrap_or_else(|| code.to_string()))
+        }
         other => Access::Unanswered(other.to_string()),
     }
 }
@@ -574,7 +607,7 @@ mod tests {
                 error: Some(*error),
                 message: None,
             };
-            isr_removal_access(&errors.iter().map(outcome).collect::<Vec<_>>())
+            reassignment_access(&errors.iter().map(outcome).collect::<Vec<_>>(), 2)
         };
 
         let unknown = ResponseError::UnknownTopicOrPartition;

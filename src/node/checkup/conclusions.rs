@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::ValueEnum as _;
 
 use tanist_dry_run::outlook::OutageFactors;
-use tanist_model::answer::checkup::{Ability, Access, Checkup, CheckupView, Improvement};
+use tanist_model::answer::checkup::{Ability, Checkup, CheckupView, Improvement};
 use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
 use tanist_model::settings::mode::Mode;
 
@@ -63,8 +63,10 @@ fn improvements(checkup: &Checkup) -> BTreeSet<Improvement> {
         .missing_rights()
         .filter(|ability| !ability.is_only_for_changes());
     let mut found: BTreeSet<Improvement> = missing.map(Improvement::Grant).collect();
-    let can_move = checkup.access.get(&Ability::MoveLeadership) != Some(&Access::NotOffered);
-    if can_move && !checkup.lacks_other_replicas && checkup.settings.mode != Mode::Auto {
+    if !checkup.forbids_moves()
+        && !checkup.lacks_other_replicas
+        && checkup.settings.mode != Mode::Auto
+    {
         found.insert(Improvement::SetModeAuto);
     }
     found
@@ -75,7 +77,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
     use std::time::Duration;
-    use tanist_model::answer::checkup::{CheckupSettings, ModeSource};
+    use tanist_model::answer::checkup::{Access, CheckupSettings, ModeSource};
     use tanist_model::failover::fast_failover::{FastFailover, KafkaRelease};
     use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 

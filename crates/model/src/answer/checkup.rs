@@ -233,6 +233,22 @@ impl Checkup {
             || self.missing_rights().any(|ability| !ability.is_optional())
     }
 
+    /// Returns whether the cluster keeps Tanist from moving leadership, whatever rights it gets.
+    pub fn forbids_moves(&self) -> bool {
+        matches!(
+            self.access.get(&Ability::MoveLeadership),
+            Some(Access::NotOffered | Access::Refused(_))
+        )
+    }
+
+    /// Returns whether the checkup has found nothing that keeps Tanist from doing what its settings
+    /// ask for.
+    pub fn has_passed(&self) -> bool {
+        !self.lacks_rights()
+            && self.unusable_brokers.is_empty()
+            && (self.settings.mode == Mode::Observe || !self.forbids_moves())
+    }
+
     pub fn missing_rights(&self) -> impl Iterator<Item = Ability> {
         let missing = self
             .access

@@ -105,7 +105,7 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
         _ if checkup.lacks_other_replicas => {
             "Tanist can watch this cluster, but a failover cannot help: no other broker can lead"
         }
-        (_, Some(Access::NotOffered)) => {
+        _ if checkup.forbids_moves() => {
             "Tanist can watch this cluster, but the cluster does not let it move leadership"
         }
         (Mode::Observe, _) if checkup.settings.mode_source == ModeSource::RunningNode => {
@@ -249,20 +249,40 @@ fn outlooks(view: &CheckupView, style: Style) -> Text {
          (socket.timeout.ms). Consumer groups can wait longer. {isolation}"
     );
 
-    let mut text = times + &wrap(&basis, style) + &wrap(&connected, style);
-    if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
-        let fallback = format!(
+    times + &wrap(&basis, style) + &wrap(&connected, style) + &failovers(checkup, style)
+}
+
+/// Says which kind of failover this cluster allows.
+fn failovers(checkup: &Checkup, style: Style) -> Text {
+    let reason = |why: &str| escape(why.trim_end_matches('.'));
+    let limit = match (
+        checkup.access.get(&Ability::MoveLeadership),
+        checkup.access.get(&Ability::RemoveFromIsr),
+    ) {
+        (Some(Access::NotOffered), _) => {
+            "This cluster does not offer the requests that move leadership, so Tanist can only \
+             watch it."
+                .to_owned()
+        }
+        (Some(Access::Refused(why)), _) => format!(
+            "This cluster does not let Tanist move leadership ({}), so Tanist can only watch it.",
+            reason(why)
+        ),
+        (Some(Access::Unanswered(why)), _) => format!(
+            "These times show no gain, because it is not known whether Tanist can move leadership \
+             here ({}).",
+            reason(why)
+        ),
+        (_, Some(Access::Refused(why))) => format!(
             "This cluster does not let Tanist take a failed broker out of the ISR ({}). Tanist \
              then only elects new leaders: reads and writes with acks=1 work again at once, but \
              writes with acks=all wait until Kafka itself removes the broker.",
-            escape(why.trim_end_matches('.'))
-        );
-        text.push(&wrap(&fallback, style));
-    } else {
-        text.push(&text!("\n{}", fast_failovers(checkup, style)));
-    }
+            reason(why)
+        ),
+        _ => return text!("\n{}", fast_failovers(checkup, style)),
+    };
 
-    text
+    wrap(&limit, style)
 }
 
 /// Says what a fast failover is, and whether Tanist uses it on this cluster.
