@@ -3,7 +3,8 @@
 use tanist_failover::policy::Policy;
 use tanist_model::answer::status::FailoverObstacle;
 use tanist_model::basics::ids::NodeId;
-use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::failover::observation::{ProbeError, ProbeKind};
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
 
 /// Returns what would keep this leader from replacing a broker that failed now.
 pub fn failover_obstacle(
@@ -26,12 +27,26 @@ pub fn failover_obstacle(
     if voting < reports.len() && voting <= snapshot.voters.len() / 2 {
         Some(FailoverObstacle::NodesAbstain)
     } else if !reports.iter().any(|report| report.reaches_controller) {
-        Some(FailoverObstacle::ControllerUnreachable)
+        if are_controllers_hidden(snapshot) {
+            Some(FailoverObstacle::ControllersHidden)
+        } else {
+            Some(FailoverObstacle::ControllerUnreachable)
+        }
     } else if are_survivors_too_slow(leader, 1, snapshot) {
         Some(FailoverObstacle::BrokersTooSlow)
     } else {
         None
     }
+}
+
+fn are_controllers_hidden(snapshot: &Snapshot) -> bool {
+    [ProbeError::Denied, ProbeError::Unsupported]
+        .into_iter()
+        .any(|error| {
+            snapshot
+                .missing
+                .contains(&MissingData::Probe(ProbeKind::Quorum, error))
+        })
 }
 
 /// Returns whether only brokers that are too slow for a plan would answer a node, if this many of
@@ -50,4 +65,34 @@ pub fn are_survivors_too_slow(node: NodeId, failures: usize, snapshot: &Snapshot
         .partition(|seen| seen.is_too_slow_for_plans);
 
     !slow.is_empty() && fast.len() <= failures
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_failover::fixture;
+
+    #[test]
+    fn hidden_controllers_are_not_called_unreachable() {
+        for (error, expected) in [
+            (ProbeError::Denied, FailoverObstacle::ControllersHidden),
+            (ProbeError::Unsupported, FailoverObstacle::ControllersHidden),
+            (
+                ProbeError::NoAnswer,
+                FailoverObstacle::ControllerUnreachable,
+            ),
+        ] {
+            let (mut snapshot, policy) = fixture::parse(
+                "p0..p5 led b1 of 1,2,3 isr 1,2,3\nn1 no-controller\nn2 no-controller\nn3 no-controller",
+            );
+            snapshot
+                .missing
+                .insert(MissingData::Probe(ProbeKind::Quorum, error));
+
+            assert_eq!(
+                failover_obstacle(NodeId(1), &snapshot, &policy),
+                Some(expected)
+            );
+        }
+    }
 }

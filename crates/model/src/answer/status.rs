@@ -106,6 +106,8 @@ pub enum FailoverObstacle {
     NodesAbstain,
     /// No node reaches Kafka's active controller.
     ControllerUnreachable,
+    /// Kafka denies `DescribeQuorum`, or does not offer it. The controllers may be healthy.
+    ControllersHidden,
     /// Without the fastest broker, a plan would expire before it is sent.
     BrokersTooSlow,
 }

@@ -359,7 +359,10 @@ pub(crate) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
         });
     }
 
-    if let Some(obstacle) = view.failover_obstacle {
+    // Hidden controllers are no fault, so they are no task for people who only watch the cluster.
+    if let Some(obstacle) = view.failover_obstacle
+        && (obstacle != FailoverObstacle::ControllersHidden || view.mode != Mode::Observe)
+    {
         let could_not = emphasize("Tanist could not fail over now");
         let why = obstacle_text(obstacle);
         lines.push(text!("{could_not}: {why}."));
@@ -406,6 +409,11 @@ fn obstacle_text(obstacle: FailoverObstacle) -> String {
         FailoverObstacle::ControllerUnreachable => {
             "no node reaches Kafka's active controller. If this lasts, check the controllers, and \
              the brokers' connections to them"
+                .to_owned()
+        }
+        FailoverObstacle::ControllersHidden => {
+            "Kafka does not show its controllers to Tanist's user. Run `tanist doctor` to see \
+             whether a right is missing. If not, Tanist can only watch this cluster"
                 .to_owned()
         }
         FailoverObstacle::BrokersTooSlow => sentences::brokers_too_slow(),

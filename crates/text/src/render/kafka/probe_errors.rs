@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tanist_model::answer::risk::UnavailableProbe;
-use tanist_model::answer::status::StatusView;
+use tanist_model::answer::status::{FailoverObstacle, StatusView};
 use tanist_model::basics::ids::ClusterId;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::MissingData;
@@ -73,6 +73,10 @@ pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<S
             .map(|subjects| format!("{subjects}. This user lacks Describe on the cluster.")),
         subjects(ProbeError::Unsupported)
             .map(|subjects| format!("{subjects}. This cluster does not offer the requests.")),
+        (view.failover_obstacle == Some(FailoverObstacle::ControllersHidden)).then(|| {
+            "While Tanist cannot see the active controller, it can only watch this cluster."
+                .to_owned()
+        }),
         view.missing.contains(&MissingData::MinIsr).then(|| {
             "The settings of some topics, so it cannot tell whether they have enough replicas in \
              sync for writes with acks=all. This needs DescribeConfigs on them."

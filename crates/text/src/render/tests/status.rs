@@ -11,8 +11,8 @@ use tanist_model::answer::impact::BrokerTrouble;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::risk::UnavailableProbe;
 use tanist_model::answer::status::{
-    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, NodeView, ObservationView,
-    PauseView, PlanState, PlanSummary, Quorum, StatusView,
+    AuditHead, BrokerView, FailbackView, FailoverObstacle, IncidentState, IncidentView, NodeView,
+    ObservationView, PauseView, PlanState, PlanSummary, Quorum, StatusView,
 };
 use tanist_model::basics::ids::{
     ClusterId, ControllerId, Digest, IncidentId, NodeId, Rack, RecordIndex, Term,
@@ -226,6 +226,22 @@ fn status_says_how_to_get_missing_data() {
           the active controller and the metadata lag (no answer)
     "#]]
     .assert_eq(told);
+}
+
+#[test]
+fn hidden_controllers_are_a_task_only_if_tanist_should_act() {
+    for (mode, is_task) in [(Mode::Observe, false), (Mode::Auto, true)] {
+        let view = StatusView {
+            mode,
+            failover_obstacle: Some(FailoverObstacle::ControllersHidden),
+            ..status()
+        };
+
+        let to_do = overview(&view, None, &[]).to_do;
+        let says = |words: &str| to_do.iter().any(|line| line.plain().contains(words));
+        assert_eq!(says("does not show its controllers"), is_task, "{mode}");
+        assert!(!says("check the controllers"), "{mode}");
+    }
 }
 
 #[test]
