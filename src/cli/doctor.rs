@@ -283,7 +283,10 @@ async fn other_broker(
         .await
         .ok()?;
     // A broker logs each wrong ID, so do not ask a healthy one about the others.
-    if answer.body.refused.is_empty() {
+    if !matches!(
+        answer.body.refused.as_slice(),
+        [(_, ResponseError::InvalidRequest)]
+    ) {
         return None;
     }
 

@@ -579,7 +579,7 @@ fn given_right(access: Access, right: &Access) -> Access {
     }
 }
 
-pub(crate) fn access<T>(answer: &Result<T, WireError>) -> Access {
+fn access<T>(answer: &Result<T, WireError>) -> Access {
     answer.as_ref().map_or_else(access_of, |_| Access::Allowed)
 }
 
