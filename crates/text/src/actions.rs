@@ -44,13 +44,14 @@ pub fn reassign_by_hand() -> Text {
     )
 }
 
-/// Kafka's tool removes the replication throttle of these topics.
+/// Kafka's tool removes the replication throttle of these topics. It deletes one setting at a time,
+/// because some releases refuse the whole command if the topic lacks one of them.
 pub fn lift_throttle(topics: &[&str]) -> Text {
     let lift = |topic: &str| {
         format!(
-            "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
-             --entity-name {topic} --delete-config {}",
-            THROTTLED_REPLICAS.join(",")
+            "for s in {}; do kafka-configs.sh --bootstrap-server KAFKA:9092 --alter \
+             --entity-type topics --entity-name {topic} --delete-config $s; done",
+            THROTTLED_REPLICAS.join(" ")
         )
     };
 
