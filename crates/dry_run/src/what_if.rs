@@ -39,6 +39,7 @@ use tanist_model::operator::query::FailureTarget;
 use tanist_observe::forecast::{
     Consequence, Forecast, brokers_of, brokers_without_rack, racks, topic_counts,
 };
+use tanist_observe::tight_throttles::throttle_after_election;
 
 /// An answer lists this many groups of partitions with their new leaders. That is enough for any
 /// one broker.
@@ -122,6 +123,7 @@ impl<'a> DryRun<'a> {
                 .filter(|(data, _)| missing.contains(data))
                 .map(|(_, fact)| fact)
                 .collect(),
+            throttle: None,
         };
         if fault.stops_process() && cluster.controllers.is_empty() {
             basis.unknown.insert(UnknownFact::Controllers);
@@ -147,8 +149,23 @@ impl<'a> DryRun<'a> {
     }
 
     /// Returns the basis of an answer in which these brokers fail, alone or with their racks.
-    fn basis_for(&self, brokers: &BTreeSet<BrokerId>, rack_fails: bool) -> ForecastBasis {
+    fn basis_for(
+        &self,
+        fault: BrokerFailure,
+        brokers: &BTreeSet<BrokerId>,
+        rack_fails: bool,
+    ) -> ForecastBasis {
         let mut basis = self.basis.clone();
+        basis.throttle = throttle_after_election(
+            &self.cluster.failures.throttles,
+            self.topology,
+            |_, partition, member| {
+                // Any other old leader may recover while it is in the ISR.
+                let has_crashed = fault == BrokerFailure::Crash && partition.leader == Some(member);
+                !has_crashed && partition.leader.is_some_and(|old| brokers.contains(&old))
+            },
+        );
+
         if rack_fails {
             let unknown = brokers_without_rack(self.topology).map(UnknownFact::Racks);
             basis.unknown.extend(unknown);
@@ -230,7 +247,7 @@ impl<'a> DryRun<'a> {
         let all = self.topology.brokers.keys().copied().collect();
         SingleFailuresView {
             fault,
-            basis: self.basis_for(&all, true),
+            basis: self.basis_for(fault, &all, true),
             failures,
         }
     }
@@ -274,7 +291,7 @@ impl<'a> DryRun<'a> {
 
         let mut view = WhatIfView {
             fault: failure.fault,
-            basis: self.basis_for(&failure.brokers, rack_fails),
+            basis: self.basis_for(failure.fault, &failure.brokers, rack_fails),
             kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.topology),
             with_tanist: with_tanist.forecast.by_topic(failed, self.topology),
             applications: None,
@@ -424,11 +441,9 @@ impl<'a> DryRun<'a> {
             }
             (BrokerFailure::ClientsCutOff | BrokerFailure::FollowersCutOff, _) => return None,
             (BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::DiskStalled, _) => {
-                return Some(
-                    self.cluster
-                        .failures
-                        .consequence(self.topology, row, present, fails),
-                );
+                let failures = &self.cluster.failures;
+                let consequence = failures.consequence(self.topology, row, present, fails);
+                return Some(failures.under_throttles(consequence, row, leader, fails));
             }
         };
 

@@ -53,8 +53,7 @@ impl<'a> CopyCheck<'a> {
             let is_old_leader = Some(member) == partition.leader;
 
             if let Some(throttle) = snapshot.exhausted_throttles.get(&member)
-                && (throttle.is_used_up_now || is_old_leader)
-                && throttle.partitions.contains(id)
+                && throttle.holds_back(member, id, partition)
             {
                 obstacles.push((member, CopyObstacle::Throttle));
             }

@@ -14,6 +14,7 @@ use tanist_model::kafka::lost_records::brokers_with_lost_records;
 use tanist_model::kafka::topology::Topology;
 use tanist_observe::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use tanist_observe::readings::Readings;
+use tanist_observe::tight_throttles::throttle_in_outage;
 
 /// A broker that is merely slow fails and recovers several times a minute. So a failure counts as
 /// over only after this time.
@@ -148,12 +149,19 @@ impl Monitor {
         let with_lost_records = brokers_with_lost_records(&self.readings.lost_records);
 
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
+        let unhealthy = failures.unhealthy_partitions(topology);
+        let throttle_of = |effect: Availability, blame: &Blame| {
+            let alike = unhealthy
+                .iter()
+                .filter(|other| other.availability == effect && other.blame == *blame);
+            throttle_in_outage(&failures.throttles, topology, alike)
+        };
         for UnhealthyPartition {
             id,
             availability,
             blame,
             ..
-        } in failures.unhealthy_partitions(topology)
+        } in unhealthy.iter().cloned()
         {
             if availability.accepts_writes() {
                 continue;
@@ -174,6 +182,7 @@ impl Monitor {
                         trouble: shared_trouble(&blame.down, &failures),
                         followers: blame.followers.clone(),
                         leaders: BTreeSet::new(),
+                        throttle: throttle_of(*effect, blame),
                         topics: BTreeMap::new(),
                         since_wall_ms,
                     });

@@ -18,6 +18,7 @@ use tanist_model::kafka::topology::{NamedPartitions, PartitionWithTopic, Topolog
 use tanist_model::operator::query::RestartCheck;
 use tanist_observe::forecast::Consequence;
 use tanist_observe::partition_health::FreshFailures;
+use tanist_observe::tight_throttles::throttle_after_election;
 
 /// Until then, the readings may show only a part of a failure.
 const CAUSE_UNCLEAR_FOR_MS: u64 = 30_000;
@@ -136,6 +137,12 @@ impl Monitor {
         if !is_down {
             let hidden = self.readings.hidden_partitions_on(broker);
             reasons.extend(hidden.map(RestartObjection::HiddenPartitions));
+
+            let throttle =
+                throttle_after_election(&fresh.throttles, topology, |_, partition, member| {
+                    partition.leader == Some(broker) || member == broker
+                });
+            reasons.extend(throttle.map(RestartObjection::Throttle));
         }
 
         reasons.extend(self.controller_objection(ControllerId(broker.0), check.interruption));

@@ -11,6 +11,7 @@ use tanist_model::answer::status::StatusView;
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::copying::TightThrottle;
 use tanist_model::kafka::login::CertificateExpiry;
 use tanist_model::kafka::topology::{BrokerState, Topic, Topology};
 use tanist_model::operator::query::{FailureTarget, Traffic};
@@ -18,10 +19,11 @@ use tanist_model::settings::topic::CLEANUP_POLICY;
 use tanist_observe::applications::Application;
 use tanist_observe::disk_growth::{NEARLY_FULL_PERCENT, disk_outlooks, tiered_topics};
 use tanist_observe::forecast::{
-    Forecast, brokers_without_rack, racks, single_brokers, topic_counts,
+    Consequence, Forecast, brokers_without_rack, racks, single_brokers, topic_counts,
 };
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::{CurrentTopology, Readings};
+use tanist_observe::tight_throttles::throttle_after_election;
 
 /// A copy that waits for a throttle or for a restarting broker continues within minutes.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
@@ -75,7 +77,13 @@ impl Monitor {
         }
 
         risks.extend(state_not_compacted(&self.readings, topology));
-        risks.extend(throttle_left_behind(&self.readings, topology));
+        let tight = throttle_after_election(&fresh.throttles, topology, |_, _, _| true);
+        risks.extend(throttle_left_behind(
+            &self.readings,
+            topology,
+            tight.as_ref(),
+        ));
+        risks.extend(tight.map(Risk::TightThrottle));
         risks.extend(uneven_leaders(current));
         risks.sort();
         let (failures, more_failures) = failures_that_stop_writes(topology, &fresh, by_rack);
@@ -228,19 +236,23 @@ fn uneven_racks(
                 continue;
             };
 
-            let is_in_rack = |broker| {
+            let is_in_rack = |broker: &BrokerId| {
                 topology
                     .brokers
                     .get(broker)
                     .is_some_and(|known| known.rack.as_ref() == Some(rack))
             };
+            let row = (id, partition, Some(topic));
+            let present = fresh.outlook(topology, row);
+            // The racks are not the reason if the partition stops only because of a throttle.
+            let lacks_replicas = matches!(
+                fresh.consequence(topology, row, present, |broker| is_in_rack(&broker)),
+                Consequence::Worse(then) if !then.accepts_writes()
+            );
+
             if partition.replicas.len() > 1 && partition.replicas.iter().all(is_in_rack) {
                 one_rack.add(topic);
-            } else if fresh
-                .outlook(topology, (id, partition, Some(topic)))
-                .settled
-                == Availability::Full
-            {
+            } else if lacks_replicas && present.settled == Availability::Full {
                 uneven.add(topic);
             }
         }
@@ -357,11 +369,17 @@ fn state_not_compacted(readings: &Readings, topology: &Topology) -> Option<Risk>
     (!topics.is_empty()).then_some(Risk::StateNotCompacted { topics })
 }
 
-fn throttle_left_behind(readings: &Readings, topology: &Topology) -> Option<Risk> {
+/// Leaves out the topics of `tight`, which have a worse risk with the same remedy.
+fn throttle_left_behind(
+    readings: &Readings,
+    topology: &Topology,
+    tight: Option<&TightThrottle>,
+) -> Option<Risk> {
     let (_, reassigning) = readings.reassigning.as_ref()?;
     let topics: BTreeSet<String> = readings
         .throttled_topics()
         .filter_map(|id| Some(topology.topics.get(id)?.name.clone()))
+        .filter(|name| tight.is_none_or(|tight| !tight.topics.contains(name)))
         .collect();
     (reassigning.is_empty() && !topics.is_empty()).then_some(Risk::ThrottleLeftBehind { topics })
 }

@@ -314,7 +314,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
 
             4.  Replication is still throttled for t1, but no reassignment is in progress. A broker that restarts may take
                   very long to catch up.
-                Remove the throttle:
+                Lift the throttle:
                   for s in leader.replication.throttled.replicas follower.replication.throttled.replicas; do kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics --entity-name t1 --delete-config $s; done
 
             5.  b1 leads 40 partitions, while the average is 13.

@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::partition_health::{FreshFailures, Outlook};
+use super::partition_health::{FreshFailures, Outlook, availability_with};
 use tanist_model::answer::impact::{Availability, BrokerTrouble, TopicCounts};
 use tanist_model::answer::response::NotFound;
 use tanist_model::answer::risk::FailureForecast;
 use tanist_model::basics::exact::count;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
-use tanist_model::kafka::topology::{BrokerState, PartitionWithTopic, Topology};
+use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
 use tanist_model::operator::query::FailureTarget;
 
 /// What a failure changes. Partitions whose state stays the same are not included.
@@ -39,7 +39,7 @@ pub enum Consequence {
 
 impl FreshFailures {
     /// Returns what it means for a partition if the brokers fail for which `fails` is true.
-    /// `present` is the result of [`Self::outlook`].
+    /// `present` is the result of [`Self::outlook`]. [`Self::under_throttles`] adds the throttles.
     pub fn consequence(
         &self,
         topology: &Topology,
@@ -73,6 +73,63 @@ impl FreshFailures {
         } else {
             Consequence::Same(then)
         }
+    }
+
+    /// Corrects a consequence for the followers that a throttle keeps from copying if `leader`
+    /// leads in the end. Kafka takes them out of the ISR. A throttle counts only if the traffic is
+    /// measured, so the caller must say that the effect of the others is not known.
+    pub fn under_throttles(
+        &self,
+        consequence: Consequence,
+        row: PartitionWithTopic<'_>,
+        leader: Option<BrokerId>,
+        fails: impl Fn(BrokerId) -> bool,
+    ) -> Consequence {
+        let (id, partition, _) = row;
+        if self.throttles.is_empty() || leader.is_none() || leader == partition.leader {
+            return consequence;
+        }
+
+        let is_held_back = |member: &BrokerId| {
+            Some(*member) != leader
+                && self.throttles.get(member).is_some_and(|throttle| {
+                    !throttle.is_unmeasured && throttle.holds_back(*member, id, partition)
+                })
+        };
+        let (held_back, copying): (Vec<BrokerId>, Vec<BrokerId>) = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|member| !fails(*member) && !self.is_down(*member))
+            .partition(is_held_back);
+        if held_back.is_empty() {
+            return consequence;
+        }
+
+        let then = availability_with(copying.len(), row);
+        match consequence {
+            Consequence::Worse(other) | Consequence::Same(other) if then < other => {
+                Consequence::Worse(then)
+            }
+            Consequence::Relief if !then.accepts_writes() => Consequence::Same(then),
+            _ => consequence,
+        }
+    }
+
+    /// Returns the leader that Kafka keeps or elects from the ISR.
+    fn leader_without(
+        &self,
+        partition: &Partition,
+        fails: impl Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        let leader = partition.leader?;
+        if !fails(leader) {
+            return Some(leader);
+        }
+
+        partition.replicas.iter().copied().find(|broker| {
+            partition.isr.contains(broker) && !fails(*broker) && !self.is_down(*broker)
+        })
     }
 
     /// Forecasts what changes if all these brokers fail.
@@ -126,10 +183,10 @@ impl FreshFailures {
                 let Some(forecast) = forecasts.get_mut(*group) else {
                     continue;
                 };
-                let consequence = self.consequence(topology, row, present, |broker| {
-                    group_of.get(&broker) == Some(group)
-                });
-                forecast.add(*id, consequence);
+                let fails = |broker: BrokerId| group_of.get(&broker) == Some(group);
+                let consequence = self.consequence(topology, row, present, fails);
+                let leader = self.leader_without(partition, fails);
+                forecast.add(*id, self.under_throttles(consequence, row, leader, fails));
             }
         }
 

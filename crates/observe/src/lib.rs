@@ -4,8 +4,8 @@
 //! produces this node's report. [`assemble`] joins the reports of all nodes into the snapshot from
 //! which `tanist-failover` decides.
 //!
-//! [`partition_health`], [`forecast`] and [`disk_growth`] draw conclusions from the readings, so
-//! that alerts, answers and dry runs agree with each other.
+//! [`partition_health`], [`forecast`], [`tight_throttles`] and [`disk_growth`] draw conclusions from
+//! the readings, so that alerts, answers and dry runs agree with each other.
 
 pub mod applications;
 pub mod assemble;
@@ -16,4 +16,5 @@ pub mod partition_health;
 pub mod readiness;
 pub mod readings;
 pub mod throttled_copies;
+pub mod tight_throttles;
 pub mod tracker;

@@ -14,6 +14,7 @@ use tanist_model::answer::impact::{Availability, BrokerTrouble};
 use tanist_model::answer::status::BrokerView;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::pairs;
+use tanist_model::failover::copying::ExhaustedThrottle;
 use tanist_model::kafka::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
 
 /// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges
@@ -25,6 +26,9 @@ pub struct FreshFailures {
     #[serde(with = "pairs")]
     pub not_copying: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
     pub culprits: ReplicationCulprits,
+    /// They show only after an election.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub throttles: BTreeMap<BrokerId, ExhaustedThrottle>,
 }
 
 /// The state of a partition now, and when Kafka has noticed all failures.
@@ -77,6 +81,7 @@ impl FreshFailures {
             .collect();
         let mut failures = Self {
             troubles,
+            throttles: readings.exhausted_throttles(),
             ..Self::default()
         };
 
@@ -246,11 +251,7 @@ impl FreshFailures {
             return Availability::NoLeader;
         }
 
-        match in_sync.cmp(&partition.min_isr(topic).unwrap_or(1)) {
-            Ordering::Less => Availability::RefusesWrites,
-            Ordering::Equal => Availability::AtMinIsr,
-            Ordering::Greater => Availability::Full,
-        }
+        availability_with(in_sync, (id, partition, topic))
     }
 
     /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not
@@ -323,6 +324,18 @@ impl FreshFailures {
         }
 
         blame
+    }
+}
+
+/// Returns the state of a partition that has a leader, and this many replicas in sync.
+pub(super) fn availability_with(
+    in_sync: usize,
+    (_, partition, topic): PartitionWithTopic<'_>,
+) -> Availability {
+    match in_sync.cmp(&partition.min_isr(topic).unwrap_or(1)) {
+        Ordering::Less => Availability::RefusesWrites,
+        Ordering::Equal => Availability::AtMinIsr,
+        Ordering::Greater => Availability::Full,
     }
 }
 

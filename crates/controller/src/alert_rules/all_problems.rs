@@ -93,6 +93,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
             *alert,
             incidents,
             affected,
+            unhealthy,
             &without_leaders,
         ));
     }

@@ -20,7 +20,7 @@ use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
 use tanist_model::failover::broker_record::{Phase, Suspicion};
-use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::copying::{CopyObstacle, TightThrottle};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -34,6 +34,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::disk_growth::NEARLY_FULL_PERCENT;
 use tanist_observe::partition_health::{UnhealthyPartition, is_in_sync};
 use tanist_observe::readings::Readings;
+use tanist_observe::tight_throttles::{throttle_after_election, throttle_in_outage};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response,
     controllers_down, new_connections_fail, outage, pauses, recovered, slow_brokers,
@@ -84,13 +85,15 @@ pub(super) fn recovered_problems(
         .collect()
 }
 
-/// Describes failures that began together. `without_leaders` are the brokers with outdated replicas
-/// of partitions that have no leader.
+/// Describes failures that began together. `unhealthy` are those of `all_unhealthy` that this alert
+/// covers. `without_leaders` are the brokers with outdated replicas of partitions that have no
+/// leader.
 pub(super) fn outage_problem(
     situation: Situation<'_>,
     alert: IncidentId,
     incidents: &[(IncidentId, &Incident)],
     unhealthy: &[&UnhealthyPartition],
+    all_unhealthy: &[UnhealthyPartition],
     without_leaders: &BTreeSet<BrokerId>,
 ) -> AlertProblem {
     let snapshot = situation.snapshot;
@@ -118,20 +121,21 @@ pub(super) fn outage_problem(
         (is_own || also_needed.contains(broker)) && !snapshot.topology.is_active(*broker)
     });
 
-    let partitions = AffectedPartitions {
-        also_needed,
-        with_lost_records,
-        reassigning: stuck_reassignments(&brokers, situation),
-        fenced_but_running: fenced_but_running(snapshot),
-        ..affected_partitions(unhealthy)
-    };
-    let mut levels = outage_levels(situation, incidents, &brokers, &partitions);
     let throttled: PartitionSet = brokers
         .iter()
         .filter(|failed| failed.recovery == Recovery::Down)
         .filter_map(|failed| situation.health.of(failed.broker).finding.as_ref())
         .flat_map(|finding| held_by_throttle(finding, snapshot, situation.policy))
         .collect();
+    let partitions = AffectedPartitions {
+        also_needed,
+        with_lost_records,
+        reassigning: stuck_reassignments(&brokers, situation),
+        fenced_but_running: fenced_but_running(snapshot),
+        throttle: throttle_to_lift(&brokers, &throttled, unhealthy, all_unhealthy, snapshot),
+        ..affected_partitions(unhealthy)
+    };
+    let mut levels = outage_levels(situation, incidents, &brokers, &partitions);
     if !throttled.is_empty() {
         levels.push((AlertLevel::Page, PERSISTENT_AFTER));
     }
@@ -166,6 +170,37 @@ pub(super) fn outage_problem(
         since_wall_ms,
         levels,
     }
+}
+
+/// Returns the throttle for which the failover of the partitions in `held` waits, or else the one
+/// that keeps partitions from accepting writes.
+fn throttle_to_lift(
+    brokers: &[FailedBroker],
+    held: &PartitionSet,
+    unhealthy: &[&UnhealthyPartition],
+    all_unhealthy: &[UnhealthyPartition],
+    snapshot: &Snapshot,
+) -> Option<TightThrottle> {
+    let throttles = &snapshot.exhausted_throttles;
+    let topology = &snapshot.topology;
+    if !held.is_empty() {
+        return throttle_after_election(throttles, topology, |id, _, _| held.contains(id));
+    }
+
+    // A throttle can be all that is wrong with these brokers, although another alert covers their
+    // partitions.
+    let is_stuck = |broker: BrokerId| {
+        brokers.iter().any(|failed| {
+            failed.broker == broker
+                && failed.recovery == Recovery::Down
+                && failed.kind.lacks_followers()
+        })
+    };
+    let led = all_unhealthy.iter().filter(|partition| {
+        let known = topology.partitions.get(&partition.id);
+        known.and_then(|known| known.leader).is_some_and(is_stuck)
+    });
+    throttle_in_outage(throttles, topology, unhealthy.iter().copied().chain(led))
 }
 
 /// Returns the drains that help in an outage: those of its own brokers, and those of brokers that

@@ -23,6 +23,7 @@ use tanist_observe::forecast::topic_counts;
 use tanist_observe::partition_health::{
     FreshFailures, UnhealthyPartition, partitions_with_lost_replicas,
 };
+use tanist_observe::tight_throttles::throttle_in_outage;
 use tanist_text::render::alerts::{
     AffectedPartitions, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
     no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
@@ -221,6 +222,11 @@ pub(super) fn cluster_problem(
 
     let mut partitions = affected_partitions(unexplained);
     partitions.also_needed = stopped_in_other_alerts(None, unexplained, situation);
+    partitions.throttle = throttle_in_outage(
+        &snapshot.exhausted_throttles,
+        &snapshot.topology,
+        unexplained.iter().copied(),
+    );
     let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {

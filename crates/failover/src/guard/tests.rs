@@ -947,6 +947,7 @@ fn throttled(broker: i32, is_used_up_now: bool) -> (Snapshot, Policy) {
     let throttle = ExhaustedThrottle {
         partitions: partitions.into(),
         is_used_up_now,
+        is_unmeasured: false,
     };
     snapshot
         .exhausted_throttles

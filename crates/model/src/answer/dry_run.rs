@@ -11,6 +11,7 @@ use super::impact::TopicCounts;
 use super::risk::FailureForecast;
 use crate::basics::ids::{BrokerId, IncidentId, NodeId, Rack, RecordIndex, TopicId};
 use crate::basics::time::{Millis, OptionalMillis};
+use crate::failover::copying::TightThrottle;
 use crate::failover::decision::Inaction;
 use crate::failover::fast_failover::LeftInIsr;
 use crate::failover::finding_kind::FindingKind;
@@ -79,6 +80,10 @@ pub struct ForecastBasis {
     /// worse.
     pub stopped: TopicCounts,
     pub unknown: BTreeSet<UnknownFact>,
+    /// The throttle that would keep followers from copying from new leaders. The times of the
+    /// forecast do not include the wait for these followers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle: Option<TightThrottle>,
 }
 
 /// Something that a forecast needs and does not know. More partitions can then stop than it says.
@@ -353,6 +358,14 @@ impl ActionSummary {
     }
 }
 
+impl ForecastBasis {
+    /// Returns `false` if more partitions can stop than the forecast says.
+    pub fn is_complete(&self) -> bool {
+        let is_measured = |throttle: &TightThrottle| throttle.unmeasured.is_empty();
+        self.unknown.is_empty() && self.throttle.as_ref().is_none_or(is_measured)
+    }
+}
+
 impl WhatIfView {
     /// Returns the reaction that people most need to know: first one that keeps a plan from
     /// running. `None` if Tanist has nothing to decide.
@@ -381,7 +394,7 @@ impl WhatIfView {
 
     /// Returns `true` if it is known that no further partition stops.
     pub fn is_safe(&self) -> bool {
-        !self.expected().stops_writes() && self.basis.unknown.is_empty()
+        !self.expected().stops_writes() && self.basis.is_complete()
     }
 
     /// Returns how many partitions the failing brokers lead now.
@@ -406,7 +419,7 @@ impl SingleFailure {
 impl SingleFailuresView {
     /// Returns `true` if it is known that no single failure stops a partition.
     pub fn is_safe(&self) -> bool {
-        !self.failures.iter().any(SingleFailure::stops_writes) && self.basis.unknown.is_empty()
+        !self.failures.iter().any(SingleFailure::stops_writes) && self.basis.is_complete()
     }
 }
 

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::BrokerId;
+use crate::failover::copying::TightThrottle;
 
 /// Partitions that do not serve their clients now, for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -31,6 +32,9 @@ pub struct Impact {
     pub followers: BTreeSet<BrokerId>,
     /// The leaders of the partitions. Empty if the followers do not copy from any leader.
     pub leaders: BTreeSet<BrokerId>,
+    /// The throttle that keeps the missing replicas from catching up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle: Option<TightThrottle>,
     pub topics: TopicCounts,
     /// When clients first noticed it, in milliseconds since 1970 UTC. `None` if it was so before
     /// the node started.

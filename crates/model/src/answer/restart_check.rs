@@ -10,6 +10,7 @@ use super::impact::{Impact, TopicCounts};
 use super::replication::Lag;
 use crate::basics::ids::{BrokerId, ChangeId, ControllerId, IncidentId};
 use crate::basics::time::OptionalMillis;
+use crate::failover::copying::TightThrottle;
 use crate::failover::plan::PlanDigest;
 use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::topology::NamedPartitions;
@@ -63,6 +64,8 @@ pub enum RestartObjection {
     UnderMinIsr { partitions: NamedPartitions },
     /// These partitions need all their replicas, so every restart interrupts them.
     NoSpareReplica { partitions: NamedPartitions },
+    /// Followers would not copy from the new leaders, or the broker would not catch up.
+    Throttle(TightThrottle),
     /// Another broker is down or still catches up with partitions of this one.
     NotInSync {
         broker: BrokerId,

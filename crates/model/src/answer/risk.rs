@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::impact::{Impact, TopicCounts};
 use crate::basics::ids::{BrokerId, ControllerId, Rack};
 use crate::basics::time::Millis;
+use crate::failover::copying::TightThrottle;
 use crate::failover::observation::{ProbeError, ProbeKind};
 use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::topology::OFFSETS_TOPIC;
@@ -66,6 +67,8 @@ pub enum Risk {
         topics: TopicCounts,
         out_of_sync: BTreeSet<BrokerId>,
     },
+    /// Followers would not copy from a new leader, so any election can stop writes with `acks=all`.
+    TightThrottle(TightThrottle),
     VolumeFull {
         broker: BrokerId,
         path: String,
@@ -206,6 +209,7 @@ impl Risk {
             | Self::HiddenPartitions(_)
             | Self::CertificateExpires { .. }
             | Self::AtMinIsr { .. }
+            | Self::TightThrottle(_)
             | Self::VolumeFull { .. }
             | Self::VolumeFills { .. }
             | Self::StateNotCompacted { .. }

@@ -11,8 +11,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::finding_kind::FindingKind;
-use crate::basics::ids::BrokerId;
-use crate::kafka::topology::PartitionSet;
+use crate::basics::ids::{BrokerId, PartitionId};
+use crate::kafka::topology::{Partition, PartitionSet};
 
 /// Why an election should wait for a broker: it would not copy a partition in a new leader epoch,
 /// or has not copied enough.
@@ -85,4 +85,28 @@ pub struct ExhaustedThrottle {
     pub partitions: Arc<PartitionSet>,
     /// If `false`, it is used up only when the broker also copies the partitions that it leads.
     pub is_used_up_now: bool,
+    /// Whether it counts as used up only because some traffic is not measured yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unmeasured: bool,
+}
+
+impl ExhaustedThrottle {
+    /// Returns whether this throttle of `broker` would keep it from copying a partition from a new
+    /// leader. The guard and all answers about elections ask this question.
+    pub fn holds_back(&self, broker: BrokerId, id: &PartitionId, partition: &Partition) -> bool {
+        (self.is_used_up_now || partition.leader == Some(broker)) && self.partitions.contains(id)
+    }
+}
+
+/// The [`ExhaustedThrottle`]s that matter for an answer or an alert.
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
+pub struct TightThrottle {
+    /// The brokers whose throttle as a follower is below their traffic.
+    pub brokers: BTreeSet<BrokerId>,
+    /// The brokers for which that is not known, because their traffic is not measured yet.
+    pub unmeasured: BTreeSet<BrokerId>,
+    /// The topics whose throttle has to be lifted.
+    pub topics: BTreeSet<String>,
 }

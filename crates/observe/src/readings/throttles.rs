@@ -191,9 +191,16 @@ impl Readings {
             if let Some(limit) = self.follower_throttle(*broker)
                 && self.uses_up(fetches.without_leadership, limit)
             {
+                let is_used_up_now = self.uses_up(fetches.now, limit);
+                let rate = if is_used_up_now {
+                    fetches.now
+                } else {
+                    fetches.without_leadership
+                };
                 let throttle = ExhaustedThrottle {
                     partitions: Arc::clone(&fetches.partitions),
-                    is_used_up_now: self.uses_up(fetches.now, limit),
+                    is_used_up_now,
+                    is_unmeasured: rate.measured_bytes_per_s < limit,
                 };
                 exhausted.insert(*broker, throttle);
             }
@@ -282,9 +289,13 @@ mod tests {
     use tanist_failover::fixture::{log_dirs_reading, partition, topic, topology_reading};
     use tanist_model::failover::observation::BrokerSettings;
 
-    /// Returns whether b2 has used up this limit. Each reading is a broker with the sizes of p0
-    /// and p1, or only of p0. A broker is read every 10 s.
     fn is_used_up(limit: u64, sizes: &[(i32, &[u64])]) -> bool {
+        exhausted(limit, sizes).is_some()
+    }
+
+    /// Returns the throttle of b2 if it has used up this limit. Each reading is a broker with the
+    /// sizes of p0 and p1, or only of p0. A broker is read every 10 s.
+    fn exhausted(limit: u64, sizes: &[(i32, &[u64])]) -> Option<ExhaustedThrottle> {
         let mut readings = Readings::default();
         readings.note_topology(&topology_reading(
             "broker b1\nbroker b2\np0..p1 led b1 of 1,2 isr 1,2\n",
@@ -304,7 +315,18 @@ mod tests {
             let replicas = (0..).map(partition).zip(bytes.iter().copied()).collect();
             readings.note_log_dirs(&log_dirs_reading(*broker, at, Vec::new(), replicas));
         }
-        readings.exhausted_throttles().contains_key(&BrokerId(2))
+        readings.exhausted_throttles().remove(&BrokerId(2))
+    }
+
+    #[test]
+    fn measured_part_above_the_limit_counts_as_measured() {
+        let is_unmeasured = |limit| {
+            exhausted(limit, &[(1, &[0]), (1, &[1000, 0])])
+                .unwrap()
+                .is_unmeasured
+        };
+        assert!(!is_unmeasured(100));
+        assert!(is_unmeasured(101));
     }
 
     #[test]

@@ -75,6 +75,22 @@ pub fn full_sentence(text: &str) -> String {
     }
 }
 
+/// Puts a command at the end of a text into backticks, so that a full stop is not copied with it.
+pub(super) fn quote_final_command(text: Text) -> Text {
+    let [before @ .., command @ Part::Action(_)] = text.parts() else {
+        return text;
+    };
+
+    let mut quoted = Text::default();
+    for part in before {
+        quoted.push_part(part.clone());
+    }
+    quoted.push("`");
+    quoted.push_part(command.clone());
+    quoted.push("`");
+    quoted
+}
+
 /// Like [`full_sentence`], for a text with actions.
 pub fn as_sentence(text: &Text) -> Text {
     if text.is_empty() {

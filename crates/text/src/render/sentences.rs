@@ -8,6 +8,7 @@ mod obstacles;
 mod outcomes;
 mod plans;
 mod remedies;
+mod throttles;
 
 pub use candidates::ineligible;
 pub use findings::{
@@ -31,3 +32,4 @@ pub(super) use remedies::{
     bring_back_or_recover, gray_remedy, repair_controller_link, repair_or_recover, save_logs_first,
     start_or_recover, start_or_restart,
 };
+pub(super) use throttles::{election_under_throttle, lift_throttle, tight_throttle};

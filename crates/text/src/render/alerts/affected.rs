@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::copying::TightThrottle;
 use tanist_model::kafka::topology::{PartitionSet, Topology};
 
-use crate::render::formatting::{TopicNames, count_text, join_and};
+use crate::render::formatting::{TopicNames, count_text, full_sentence, join_and};
 use crate::render::sentences;
 use crate::{Text, text};
 
@@ -30,6 +31,8 @@ pub struct AffectedPartitions {
     pub reassigning: PartitionSet,
     /// How many partitions have an unreachable leader.
     pub leader_unreachable: usize,
+    /// The throttle that keeps their replicas from copying, or their failover from running.
+    pub throttle: Option<TightThrottle>,
 }
 
 /// Says what clients notice, if they notice anything.
@@ -120,6 +123,31 @@ pub(super) fn partition_details(
     }
 
     details
+}
+
+/// Adds a throttle to a title, if it is known to be too low.
+pub(super) fn with_throttle(title: String, partitions: &AffectedPartitions) -> String {
+    if is_throttle_too_low(partitions) {
+        format!("{title}, and a replication throttle is too low")
+    } else {
+        title
+    }
+}
+
+/// Returns `false` also if the traffic is not measured yet.
+pub(super) fn is_throttle_too_low(partitions: &AffectedPartitions) -> bool {
+    let throttle = partitions.throttle.as_ref();
+    throttle.is_some_and(|throttle| !throttle.brokers.is_empty())
+}
+
+/// Names the throttle, and says how to lift it.
+pub(super) fn throttle_text(partitions: &AffectedPartitions) -> Option<Text> {
+    let throttle = partitions.throttle.as_ref()?;
+    Some(text!(
+        "{} {}",
+        full_sentence(&sentences::tight_throttle(throttle)),
+        sentences::lift_throttle(&throttle.topics)
+    ))
 }
 
 pub(super) fn start_also_needed(partitions: &AffectedPartitions) -> Option<Text> {

@@ -6,8 +6,8 @@ use tanist_model::settings::alert_level::AlertLevel;
 
 use super::AlertText;
 use crate::render::Style;
-use crate::render::formatting::{utc_text, wrap};
-use crate::{Part, Text, actions, text};
+use crate::render::formatting::{quote_final_command, utc_text, wrap};
+use crate::{Text, actions, text};
 
 /// Returns the line about an alert for the log of a node.
 pub fn alert_log_line(alert: &Notification) -> String {
@@ -71,22 +71,6 @@ pub(in crate::render) fn alert_text(alert: &Notification) -> Text {
     }
 
     text
-}
-
-/// Puts a command at the end of a text into backticks, so that a full stop is not copied with it.
-fn quote_final_command(text: Text) -> Text {
-    let [before @ .., command @ Part::Action(_)] = text.parts() else {
-        return text;
-    };
-
-    let mut quoted = Text::default();
-    for part in before {
-        quoted.push_part(part.clone());
-    }
-    quoted.push("`");
-    quoted.push_part(command.clone());
-    quoted.push("`");
-    quoted
 }
 
 pub(in crate::render) fn level_name(level: AlertLevel) -> &'static str {

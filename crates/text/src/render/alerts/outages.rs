@@ -19,7 +19,8 @@ use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use super::affected::{
-    AffectedPartitions, effect, few_or_count, names_of, partition_details, start_also_needed,
+    AffectedPartitions, effect, few_or_count, is_throttle_too_low, names_of, partition_details,
+    start_also_needed, throttle_text, with_throttle,
 };
 use super::brokers::{PAUSE_CAUSES, in_sync_title, pauses};
 use super::partitions::{NOT_COPYING_CAUSES, error_text};
@@ -37,8 +38,6 @@ use crate::{Text, actions, text};
 const NAMED_INCIDENTS_MAX: usize = 3;
 /// An alert offers a command for at most this many topics.
 const OFFERED_TOPICS_MAX: usize = 3;
-/// One command lifts the throttles of at most this many topics, so that the alert stays readable.
-const LIFTED_TOPICS_MAX: usize = 10;
 
 /// Failures that began together, and what follows from them.
 #[derive(Debug)]
@@ -187,7 +186,13 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let mut details = partition_details(&outage.partitions, &hung);
     details.extend(takeover_text(outage, &down));
     details.extend(responses(outage, effect.is_some()));
-    details.extend(throttle_text(outage));
+    if !outage.throttled.is_empty() {
+        details.push(text!(
+            "The failover of {} waits for a replication throttle.",
+            few_or_count(&outage.throttled, outage.topology)
+        ));
+    }
+    details.extend(throttle_text(&outage.partitions));
     details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
         match failed.failback {
@@ -250,6 +255,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         }
         None => cause,
     };
+    let title = with_throttle(title, &outage.partitions);
 
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(down.iter().copied().filter_map(log_dirs::full_disk_cause));
@@ -550,35 +556,6 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
             }
         })
         .collect()
-}
-
-/// Says how to lift the throttle that holds a failover back. The command changes the topics and not
-/// the rates, because a failed broker may neither accept nor report a new rate.
-fn throttle_text(outage: &Outage<'_>) -> Option<Text> {
-    let ids: BTreeSet<_> = outage.throttled.iter().map(|id| id.topic).collect();
-    let topics: BTreeSet<&str> = ids
-        .iter()
-        .filter_map(|id| Some(outage.topology.topics.get(id)?.name.as_str()))
-        .collect();
-    let named: Vec<&str> = topics.iter().copied().take(LIFTED_TOPICS_MAX).collect();
-    if named.is_empty() {
-        return None;
-    }
-
-    let scope = if topics.len() > named.len() {
-        format!(
-            " of {} (this command covers {})",
-            count_text(topics.len(), "topic"),
-            named.len()
-        )
-    } else {
-        String::new()
-    };
-    Some(text!(
-        "The failover of {} waits for a replication throttle. Lift the throttle{scope}: {}",
-        few_or_count(&outage.throttled, outage.topology),
-        actions::lift_throttle(&named)
-    ))
 }
 
 /// Says until when a person can still approve a failover.
@@ -905,8 +882,11 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             None => (failed.broker, failed.kind),
         })
         .collect();
+    // Writes that are stuck have no known cause, so their remedy is a guess that a throttle replaces.
+    let is_throttled = is_throttle_too_low(&outage.partitions);
     let remedies = causes
         .into_iter()
+        .filter(|(_, kind)| !is_throttled || *kind != FindingKind::WritesStuck)
         .filter_map(|(broker, kind)| sentences::gray_remedy(kind, broker));
     steps.extend(remedies.map(|remedy| text!("{}.", remedy)));
 

@@ -17,7 +17,7 @@ use tanist_model::settings::mode::Mode;
 use super::AlertText;
 use super::affected::{
     AffectedPartitions, NAMED_PARTITIONS_MAX, effect, few_or_count, names_of, partition_details,
-    start_also_needed,
+    start_also_needed, throttle_text, with_throttle,
 };
 use crate::render::answer::risks;
 use crate::render::formatting::{TopicNames, count_text, full_sentence, join_and};
@@ -62,6 +62,7 @@ pub fn cluster(
     let mut running = partitions.last_copies.clone();
     running.retain(|broker| error.is_none() && topology.is_active(*broker));
     let mut details = partition_details(partitions, &running);
+    details.extend(throttle_text(partitions));
     details.extend(start_also_needed(partitions));
     let is_about_partitions = effect.is_some();
     let cause = if partitions.offline.is_empty() {
@@ -90,6 +91,11 @@ pub fn cluster(
             actions::status()
         )),
         Some(error) => details.push(error_text(error).into()),
+        None if partitions.throttle.is_some() => details.push(text!(
+            "If writes still fail without the throttle, check the brokers that have these \
+             partitions: {}",
+            actions::status()
+        )),
         None if cause.is_some() => details.push(text!(
             "{NOT_COPYING_CAUSES} A replication throttle can also be the reason."
         )),
@@ -101,7 +107,7 @@ pub fn cluster(
 
     AlertText {
         is_about_partitions,
-        ..AlertText::new(title, details)
+        ..AlertText::new(with_throttle(title, partitions), details)
     }
 }
 

@@ -14,10 +14,12 @@ use tanist_model::operator::question::NamedPartition;
 
 use super::risks::{have, partitions, refuse, total};
 use crate::render::Style;
-use crate::render::formatting::{count_text, escape, full_sentence, join_and, time_text, wrap};
+use crate::render::formatting::{
+    count_text, escape, full_sentence, join_and, quote_final_command, time_text, wrap,
+};
 use crate::render::sentences::{
-    bring_back_or_recover, gray_remedy, problem, repair_controller_link, save_logs_first,
-    start_or_restart,
+    bring_back_or_recover, gray_remedy, lift_throttle, problem, repair_controller_link,
+    save_logs_first, start_or_restart, tight_throttle,
 };
 use crate::{Text, actions, text};
 
@@ -106,13 +108,26 @@ pub(crate) fn impact_advice(impact: &Impact) -> Text {
     // The reason, which names the followers, is elsewhere.
     if impact.down.is_empty() && !impact.followers.is_empty() && !impact.leaders.is_empty() {
         return text!(
-            "If this lasts, check the disks of {} and the network between them.",
+            "{}If this lasts, check the disks of {} and the network between them.",
+            throttle_advice(impact)
+                .map(|advice| advice + " ")
+                .unwrap_or_default(),
             join_and(&impact.followers)
         );
     }
     reason_and_next(impact, 0)
         .1
         .map_start(|start| start.trim_start().to_owned())
+}
+
+/// Names the throttle and the command that lifts it. No other step helps before that.
+fn throttle_advice(impact: &Impact) -> Option<Text> {
+    let throttle = impact.throttle.as_ref()?;
+    Some(text!(
+        "{} {}.",
+        full_sentence(&tight_throttle(throttle)),
+        quote_final_command(lift_throttle(&throttle.topics))
+    ))
 }
 
 fn what(Impact { effect, topics, .. }: &Impact) -> String {
@@ -211,6 +226,9 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             " {}",
             bring_back_or_recover(down, hung, &impact.fenced_but_running)
         );
+    }
+    if let Some(first) = throttle_advice(impact) {
+        next = text!(" {}{}", first, next);
     }
     if let Some(first) = save_logs_first(&impact.with_lost_records) {
         next = text!(" {}{}", first, next);

@@ -101,6 +101,7 @@ pub fn overview(
     };
     let is_new = |impact: &&Impact| {
         impact.effect == Availability::NoLeader
+            || impact.throttle.is_some()
             || impact.down.is_empty()
             || !impact.down.iter().all(has_incident)
     };
@@ -480,6 +481,7 @@ mod tests {
             trouble: BrokerTrouble::Down,
             followers: BTreeSet::new(),
             leaders: BTreeSet::new(),
+            throttle: None,
             topics: [("orders".to_owned(), 3)].into(),
             since_wall_ms: None,
         });

@@ -11,8 +11,10 @@ use super::replication::lag_text;
 use super::risks::{cannot_see, grant_describe, partitions, refuse};
 use crate::render::Style;
 use crate::render::formatting::{
-    as_sentence, count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap,
+    as_sentence, count_text, duration_text, escape, join_and, join_commas, named_partitions,
+    quote_final_command, wrap,
 };
+use crate::render::sentences::{lift_throttle, tight_throttle};
 use crate::{Text, actions, text};
 
 pub(crate) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
@@ -131,6 +133,11 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
              or accept the interruption with --accept-interruption",
             count(partitions),
             named_partitions(partitions)
+        ),
+        RestartObjection::Throttle(throttle) => text!(
+            "acks=all writes can stop, or {broker} may not catch up, because {}. {}",
+            tight_throttle(throttle),
+            quote_final_command(lift_throttle(&throttle.topics))
         ),
         RestartObjection::NotInSync {
             broker: other,

@@ -22,6 +22,7 @@ use crate::render::formatting::{
     utc_seconds, wrap,
 };
 use crate::render::kafka::probe_errors::probe_error_lines;
+use crate::render::sentences::{election_under_throttle, lift_throttle};
 use crate::{Text, actions, text};
 
 /// A sentence names at most this many topics.
@@ -223,6 +224,7 @@ fn problem(risk: &Risk) -> String {
                 duration_text(*stalled_for)
             )
         }
+        Risk::TightThrottle(throttle) => election_under_throttle(throttle),
         Risk::ThrottleLeftBehind { topics } => format!(
             "Replication is still throttled for {}, but no reassignment is in progress. A broker \
              that restarts may take very long to catch up.",
@@ -398,19 +400,8 @@ fn remedy(risk: &Risk) -> Text {
                 actions::reassign_by_hand()
             )
         }
-        Risk::ThrottleLeftBehind { topics } => {
-            let first = topics.first().map(String::as_str).unwrap_or_default();
-            let command = actions::lift_throttle(&[first]);
-            text!(
-                "Remove the throttle{}: {}",
-                if topics.len() == 1 {
-                    ""
-                } else {
-                    " of each topic like this"
-                },
-                command
-            )
-        }
+        Risk::TightThrottle(throttle) => lift_throttle(&throttle.topics),
+        Risk::ThrottleLeftBehind { topics } => lift_throttle(topics),
         Risk::UnevenLeaders {
             remedy: LeaderRemedy::ElectPreferredLeaders,
             ..

@@ -24,8 +24,8 @@ use super::risks::{partitions, risk_text, stopped_text, targets_text, total};
 use crate::render::failover::fast_failover;
 use crate::render::failover::plans::plan_lines;
 use crate::render::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, table,
-    table_text, utc_seconds, wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas,
+    quote_final_command, table, table_text, utc_seconds, wrap,
 };
 use crate::render::{Style, review_lines, sentences};
 use crate::{Text, ToText, actions, text};
@@ -201,7 +201,7 @@ pub fn headline(view: &WhatIfView) -> String {
         );
     }
 
-    let nothing = match (view.basis.unknown.is_empty(), view.basis.stopped.is_empty()) {
+    let nothing = match (view.basis.is_complete(), view.basis.stopped.is_empty()) {
         (false, _) => "it is not known whether topics stop",
         (true, false) => "nothing else stops",
         (true, true) => "no topic stops",
@@ -213,6 +213,9 @@ pub fn headline(view: &WhatIfView) -> String {
         }
         (Some(stopped), Some(wait)) => format!("{stopped}{coordinators}. Other {wait}"),
         (Some(stopped), None) => stopped + &coordinators,
+        (None, Some(wait)) if view.basis.throttle.is_some() => {
+            format!("{wait} (a replication throttle can add 30 s or more), but {nothing} for good")
+        }
         (None, Some(wait)) => format!("{wait}, but {nothing} for good"),
         (None, None) => nothing.to_owned(),
     };
@@ -329,7 +332,11 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
             actions::command("tanist doctor")
         ));
     }
-    if view.outage.is_none() && view.fault.stops_process() && view.with_tanist.stops_writes() {
+    if view.outage.is_none()
+        && view.fault.stops_process()
+        && view.with_tanist.stops_writes()
+        && view.basis.throttle.is_none()
+    {
         lines.push("No failover helps: these writes fail until enough brokers are back.".into());
     }
 
@@ -499,7 +506,15 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
         )
     });
 
-    unknown.chain(stopped).collect()
+    let throttle = basis.throttle.as_ref().map(|throttle| {
+        text!(
+            "{} {}.",
+            sentences::election_under_throttle(throttle),
+            quote_final_command(sentences::lift_throttle(&throttle.topics))
+        )
+    });
+
+    throttle.into_iter().chain(unknown).chain(stopped).collect()
 }
 
 /// Says that a forecast is a dry run, and from which time its data is.
@@ -752,7 +767,7 @@ pub fn failures_headline(view: &SingleFailuresView) -> String {
             if stopping == 1 { "stops" } else { "stop" },
             escape(&worst.failed.name())
         ),
-        _ if !view.basis.unknown.is_empty() => {
+        _ if !view.basis.is_complete() => {
             format!("It is not known whether topics stop if one broker or rack {happens}.")
         }
         _ => match longest_wait {

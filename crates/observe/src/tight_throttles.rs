@@ -1,0 +1,96 @@
+//! Chooses the exhausted replication throttles that an answer or an alert has to name.
+
+use std::collections::BTreeMap;
+
+use super::partition_health::UnhealthyPartition;
+use tanist_model::answer::impact::Availability;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copying::{ExhaustedThrottle, TightThrottle};
+use tanist_model::kafka::topology::{Partition, Topology};
+
+/// Returns the throttles that would keep members of an ISR from copying from a new leader. Only the
+/// members count for which `matters` is true.
+pub fn throttle_after_election(
+    throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
+    topology: &Topology,
+    matters: impl Fn(&PartitionId, &Partition, BrokerId) -> bool,
+) -> Option<TightThrottle> {
+    let mut found = None;
+    for (&broker, throttle) in throttles {
+        for id in throttle.partitions.iter() {
+            if let Some(partition) = topology.partitions.get(&id)
+                && partition.isr.len() > 1
+                && partition.isr.contains(&broker)
+                && throttle.holds_back(broker, &id, partition)
+                && matters(&id, partition, broker)
+            {
+                add(&mut found, broker, throttle, &id, topology);
+            }
+        }
+    }
+
+    found
+}
+
+/// Returns the throttles of the replicas without which these partitions refuse writes.
+///
+/// It does not matter whether a throttle is used up at this moment, because the outage itself has
+/// lowered the traffic, and the replicas have to copy what they have missed too.
+pub fn throttle_in_outage<'a>(
+    throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
+    topology: &Topology,
+    unhealthy: impl IntoIterator<Item = &'a UnhealthyPartition>,
+) -> Option<TightThrottle> {
+    if throttles.is_empty() {
+        return None;
+    }
+
+    let mut found = None;
+    for stopped in unhealthy {
+        let Some(partition) = topology.partitions.get(&stopped.id) else {
+            continue;
+        };
+        let down = &stopped.blame.down;
+        let has_working_leader = partition
+            .leader
+            .is_some_and(|leader| !down.contains(&leader));
+        if stopped.availability != Availability::RefusesWrites || !has_working_leader {
+            continue;
+        }
+
+        for broker in &stopped.missing {
+            // A broker that recovers while it is in the ISR is not throttled.
+            let may_stay_in_sync = down.contains(broker) && partition.isr.contains(broker);
+            if let Some(throttle) = throttles.get(broker)
+                && throttle.partitions.contains(&stopped.id)
+                && !may_stay_in_sync
+            {
+                add(&mut found, *broker, throttle, &stopped.id, topology);
+            }
+        }
+    }
+
+    found
+}
+
+fn add(
+    found: &mut Option<TightThrottle>,
+    broker: BrokerId,
+    throttle: &ExhaustedThrottle,
+    id: &PartitionId,
+    topology: &Topology,
+) {
+    let Some(topic) = topology.topics.get(&id.topic) else {
+        return;
+    };
+
+    let found = found.get_or_insert_default();
+    if throttle.is_unmeasured {
+        found.unmeasured.insert(broker);
+    } else {
+        found.brokers.insert(broker);
+    }
+    if !found.topics.contains(&topic.name) {
+        found.topics.insert(topic.name.clone());
+    }
+}
