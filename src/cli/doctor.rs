@@ -403,3 +403,6 @@ async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Bo
         .is_some_and(|own| own.0 == cluster)
         .then_some(status)
 }
+
+#[cfg(test)]
+mod tests;
