@@ -15,7 +15,7 @@ use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
 use tanist_model::audit::change::ChangeStatus;
-use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::ids::{BrokerId, ChangeId};
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::mode::Mode;
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
 
 /// Three seconds. The metadata of a node can show the old leaders for a moment after a demotion has
-/// ended.
+/// ended, and its second plan takes a moment too.
 const METADATA_POLLS_MAX: u32 = 15;
 
 /// Waits until a demotion or promotion has ended or waits for something else, and writes how far it
@@ -49,10 +49,7 @@ pub(super) async fn follow_change(
         )?;
     }
 
-    await_leaders(node).await?;
-    let answer = node
-        .ask(&RequestBody::Change(ChangeCommand::Show { change }))
-        .await?;
+    let answer = await_result(node, change).await?;
     let status = style.print(&answer, out)?;
     let is_open = matches!(
         &answer,
@@ -65,6 +62,30 @@ pub(super) async fn follow_change(
     } else {
         status
     })
+}
+
+/// Waits for a change, and returns it. If Tanist plans it again, returns the new one instead.
+async fn await_result(
+    node: &mut ApiEndpoint,
+    mut change: ChangeId,
+) -> anyhow::Result<OperatorResponse> {
+    let mut polls = 0;
+    loop {
+        await_leaders(node).await?;
+        let answer = node
+            .ask(&RequestBody::Change(ChangeCommand::Show { change }))
+            .await?;
+        let OperatorResponse::Change(view) = &answer else {
+            return Ok(answer);
+        };
+
+        polls += 1;
+        match view.summary.replaced_by {
+            Some(new) => change = new,
+            None if view.summary.status.is_unfinished() && polls < METADATA_POLLS_MAX => {}
+            None => return Ok(answer),
+        }
+    }
 }
 
 /// Waits until the leaders have left brokers whose maintenance has begun, and says whether they

@@ -29,9 +29,9 @@ use std::sync::Arc;
 pub use self::advice::advise;
 use self::cluster::Cluster;
 pub use self::effect::{change_effect, may_undo_itself, measure};
-pub use self::progress::{NextStep, leaves_leadership, next_step};
+pub use self::progress::{NextStep, next_step};
 pub use self::queue::{
-    basis_holds, copy_refusal, expected_replicas, misses_partitions, readings_after,
+    basis_holds, copy_refusal, expected_replicas, missed_partitions, readings_after,
 };
 pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
 pub use self::recovery::recovery_stop;

@@ -9,7 +9,6 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
 
 use crate::copy::is_throttle;
-use crate::moved_partitions;
 
 /// What a running change does next, as [`next_step`] finds it from the present topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -214,21 +213,4 @@ fn is_skipped(change: &ReplicaChange, partition: &Partition) -> bool {
         .first()
         .is_some_and(|broker| partition.isr.contains(broker));
     !can_lead || !has_same_brokers(&partition.replicas, &change.to)
-}
-
-/// Returns whether a demotion has skipped a partition that one of its brokers still leads.
-///
-/// The leader alone would not show that: late metadata has the old leader after an election, too.
-pub fn leaves_leadership(plan: &ChangePlan, topology: &Topology) -> bool {
-    let ChangeRequest::Demote { brokers, .. } = &plan.request else {
-        return false;
-    };
-
-    moved_partitions(plan).any(|change| {
-        let partition = topology.partitions.get(&change.partition);
-        partition.is_some_and(|partition| {
-            let leader = partition.leader;
-            leader.is_some_and(|leader| brokers.contains(&leader)) && is_skipped(change, partition)
-        })
-    })
 }

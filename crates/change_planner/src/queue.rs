@@ -158,14 +158,14 @@ pub fn basis_holds(
                     || has_same_brokers(&partition.replicas, &change.to)
             })
     });
-    has_expected_replicas && !misses_partitions(plan, topology)
+    has_expected_replicas && missed_partitions(plan, topology).is_empty()
 }
 
-/// Returns whether a new replication factor would not reach the whole topic, for example because
-/// the topic has got more partitions since the plan was made, or was deleted and created again.
-pub fn misses_partitions(plan: &ChangePlan, topology: &Topology) -> bool {
+/// Returns the partitions that a new replication factor would not reach, for example because the
+/// topic has got more partitions since the plan was made, or was deleted and created again.
+pub fn missed_partitions(plan: &ChangePlan, topology: &Topology) -> Vec<PartitionId> {
     let ChangeRequest::Replicas { topic, count, .. } = &plan.request else {
-        return false;
+        return Vec::new();
     };
     let planned: BTreeSet<PartitionId> = plan
         .replica_changes()
@@ -173,14 +173,18 @@ pub fn misses_partitions(plan: &ChangePlan, topology: &Topology) -> bool {
         .collect();
     let mut topics = topology.topics.iter();
     let Some((topic, _)) = topics.find(|(_, known)| known.name == topic.text()) else {
-        return false;
+        return Vec::new();
     };
 
-    topology.partitions_of(*topic).any(|(id, partition)| {
-        !planned.contains(&id)
-            && !partition.reassigning
-            && partition.replicas.len() != usize::from(*count)
-    })
+    topology
+        .partitions_of(*topic)
+        .filter(|(id, partition)| {
+            !planned.contains(id)
+                && !partition.reassigning
+                && partition.replicas.len() != usize::from(*count)
+        })
+        .map(|(id, _)| id)
+        .collect()
 }
 
 /// Returns why the cluster can no longer take the copies of a change that has waited.

@@ -2,6 +2,7 @@
 //! Tanist's own. `tanist-change-planner` makes their plans.
 
 pub(super) mod effects;
+pub(super) mod goal;
 pub(super) mod lost_replicas;
 pub(super) mod promotions;
 pub(super) mod restart;
@@ -11,7 +12,7 @@ pub(super) mod views;
 use super::failover::decision::DecisionContext;
 use super::planning::RequestSender;
 use lost_replicas::LostReplicas;
-use tanist_model::basics::ids::{Actor, BrokerId};
+use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::request::ChangeRequest;
 
 /// Gives the changes their turn in a round of decisions. `found` are the brokers with a finding.
@@ -25,10 +26,9 @@ pub(super) fn advance_changes(
     promotions::promote_due_brokers(round);
     restart::watch_restart(round);
 
-    // Tanist's own changes have their own rules for another attempt.
     if let Some(id) = outdated
         && let Some(change) = round.step.state.changes.get(&id)
-        && change.by != Actor::Tanist
+        && round.step.state.may_plan_again(change)
     {
         return Some((
             RequestSender::OutdatedChange(id),

@@ -32,7 +32,7 @@ pub enum RequestSender {
     /// Tanist requests lost replicas itself. It needs no answer, because it sees the result in its
     /// state.
     Tanist,
-    /// Tanist repeats the request of this change, whose plan was out of date when it could start.
+    /// Tanist repeats the request of this change, whose plan was out of date or has missed its goal.
     OutdatedChange(ChangeId),
 }
 

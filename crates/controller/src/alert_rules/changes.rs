@@ -131,7 +131,9 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
                 why: ChangeRefusal::ClusterChanged
             }
         );
-        let after = if is_outdated && !change.has_begun() {
+        let may_get_new_plan = (is_outdated && !change.has_begun())
+            || (change.status.is_unfinished() && state.may_plan_again(change));
+        let after = if may_get_new_plan {
             PLANNING_TIME_MAX
         } else {
             Duration::ZERO

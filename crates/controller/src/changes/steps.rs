@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
+use super::goal::{final_status, is_being_copied};
 use super::promotions::promotion_stop;
 use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
@@ -22,8 +23,8 @@ use crate::failover::review::{PlanContext, awaited_outcome, request_review_once}
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_change_planner::{
-    NextStep, ThrottleWatch, basis_holds, copy_refusal, leaves_leadership, misses_partitions,
-    moved_partitions, next_step, recovery_stop, set_throttle,
+    NextStep, ThrottleWatch, basis_holds, copy_refusal, moved_partitions, next_step, recovery_stop,
+    set_throttle,
 };
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
@@ -32,7 +33,7 @@ use tanist_failover::score::ineligible_broker;
 use tanist_model::answer::change::{ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::Body;
-use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::basics::ids::{BrokerId, ChangeId, TopicId};
 use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
@@ -111,8 +112,10 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
                 .write_status(id, ChangeStatus::OutOfDate { why });
             return Some(id);
         }
-        if continue_change(round, id, change) == NextRequest::Sent {
-            break;
+        match continue_change(round, id, change) {
+            NextRequest::Sent => break,
+            NextRequest::NeedsNewPlan => return Some(id),
+            NextRequest::Waits => {}
         }
     }
 
@@ -346,6 +349,8 @@ enum NextRequest {
     /// A request to Kafka was recorded. No other one may run at the same time.
     Sent,
     Waits,
+    /// The change has ended without reaching its goal.
+    NeedsNewPlan,
 }
 
 fn continue_change(
@@ -385,73 +390,16 @@ fn continue_change(
         NextPart::Wait => {}
         NextPart::End => {
             if let Some(status) = final_status(change, round) {
+                let is_unfinished = status.is_unfinished();
                 round.records.write_status(id, status);
+                if is_unfinished {
+                    return NextRequest::NeedsNewPlan;
+                }
             }
         }
     }
 
     NextRequest::Waits
-}
-
-/// Returns the status of a change that has no step left, or `None` if it is not known yet.
-fn final_status(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStatus> {
-    let snapshot = round.snapshot;
-    let unfinished = ChangeStatus::OutOfDate {
-        why: ChangeRefusal::ClusterChanged,
-    };
-
-    // Tanist forgets the old replica orders when a promotion is done. If partitions are left, the
-    // brokers therefore stay demoted until the next promotion.
-    if let ChangeRequest::Promote { brokers } = &change.plan.request
-        && round
-            .step
-            .state
-            .has_partitions_to_promote(brokers, &snapshot.topology)
-    {
-        return Some(unfinished);
-    }
-
-    if misses_partitions(&change.plan, &snapshot.topology)
-        || leaves_leadership(&plan_around_demotions(change, round), &snapshot.topology)
-    {
-        return Some(unfinished);
-    }
-
-    // People switch a broker off when its drain is done, so no replica may be left there.
-    let readings = round.step.observations.tracker.readings();
-    if let ChangeRequest::Drain { broker } = change.plan.request
-        && let Some(hidden) = readings.hidden_partitions_on(broker)
-    {
-        let why = ChangeRefusal::HiddenPartitions(hidden);
-        return Some(ChangeStatus::OutOfDate { why });
-    }
-
-    let Some(left) = partition_left_behind(&change.plan, &snapshot.topology) else {
-        return Some(ChangeStatus::Done);
-    };
-
-    // Only the end of a copy shows whether the replica stays. Late metadata can also show a copy
-    // that has ended.
-    let is_final = !is_being_copied(&left, snapshot);
-    is_final.then_some(unfinished)
-}
-
-/// Returns a partition that has a replica on a broker that it should have left.
-///
-/// Another tool may have assigned it there. For a drain, this includes partitions outside the plan:
-/// Kafka knows nothing of the drain, and still puts new topics on the broker.
-fn partition_left_behind(plan: &ChangePlan, topology: &Topology) -> Option<PartitionId> {
-    if let ChangeRequest::Drain { broker } = &plan.request {
-        return topology
-            .partitions
-            .iter()
-            .find(|(_, partition)| partition.replicas.contains(broker))
-            .map(|(id, _)| *id);
-    }
-
-    plan.replica_changes()
-        .find(|moved| has_replica_on(&moved.partition, &moved.removed().collect(), topology))
-        .map(|moved| moved.partition)
 }
 
 /// Returns the brokers whose recent failure makes a change wait. Only one plan runs at a time, so a
@@ -818,25 +766,6 @@ fn next_part_of_stop(
     }
 
     NextPart::Wait
-}
-
-fn is_being_copied(id: &PartitionId, snapshot: &Snapshot) -> bool {
-    snapshot.reassigning.contains(id)
-        || snapshot
-            .topology
-            .partitions
-            .get(id)
-            .is_some_and(|partition| partition.reassigning)
-}
-
-fn has_replica_on(id: &PartitionId, brokers: &BTreeSet<BrokerId>, topology: &Topology) -> bool {
-    let Some(partition) = topology.partitions.get(id) else {
-        return false;
-    };
-    partition
-        .replicas
-        .iter()
-        .any(|broker| brokers.contains(broker))
 }
 
 /// How the copies of a change affect other replicas.

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::operators::{Answered, RequestContext};
+use crate::changes::goal::keeps;
 use crate::changes::views::summary;
 use crate::context::StepContext;
 use crate::failover::review::change_brief;
 use crate::planning::{NewPlan, PlanningSubject, RequestSender};
 use crate::records::IncidentRef;
+use crate::state::State;
 use tanist_change_planner::tanist_settings::{MODE, plan_tanist_change};
 use tanist_change_planner::{check_undo, expected_replicas, moved_partitions};
 use tanist_failover::guard::DATA_LOSS_APPROVERS;
@@ -419,6 +421,23 @@ fn keeps_approvals(old: &Change, new: &Change) -> bool {
         && old.approvals.len() >= usize::from(new.approvals_needed)
 }
 
+/// Returns whether the second plan for an unfinished change does what the requester cannot expect:
+/// it leaves more partitions on a demoted broker, or gives such a broker leadership.
+fn is_surprising(old: &ChangePlan, new: &ChangePlan, state: &State) -> bool {
+    let keeps_more = new.warnings.iter().any(|warning| match warning {
+        ChangeWarning::KeepsLeading { partitions } => partitions
+            .iter()
+            .any(|(topic, numbers)| numbers.iter().any(|number| !keeps(old, topic, *number))),
+        _ => false,
+    });
+    let elects_demoted = !new.request.demotes_or_promotes()
+        && moved_partitions(new)
+            .filter_map(|moved| moved.to.first())
+            .any(|leader| state.demotions.contains_key(leader));
+
+    keeps_more || elects_demoted
+}
+
 /// Returns `new` as the replacement of a change. It stays the request of the same person, so
 /// that the same people may approve it.
 fn replacement(id: ChangeId, old: &Change, new: Change) -> Change {
@@ -435,10 +454,13 @@ fn replacement(id: ChangeId, old: &Change, new: Change) -> Change {
 /// leaves out. A topic may have got more partitions. After a failback, a promotion has more to
 /// return, and Tanist forgets these orders when the demotion ends.
 fn is_incomplete(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
-    if !matches!(
-        change.plan.request,
-        ChangeRequest::Promote { .. } | ChangeRequest::Replicas { .. }
-    ) {
+    let must_be_complete = match change.plan.request {
+        ChangeRequest::Promote { .. } | ChangeRequest::Replicas { .. } => true,
+        // Without steps, it would be done at once. Otherwise its urgent moves go first.
+        ChangeRequest::Demote { .. } => !change.plan.needs_kafka(),
+        _ => false,
+    };
+    if !must_be_complete {
         return false;
     }
 
@@ -739,7 +761,8 @@ impl RequestContext<'_, '_> {
         self.record_new_change(new.map(|new| replacement(id, old, new)))
     }
 
-    /// Records the new plan for a change that was out of date when it could start.
+    /// Records the new plan for a change that was out of date when it could start, or that has
+    /// ended without reaching its goal.
     ///
     /// That change has ended already. So if no plan comes back, for example because another node
     /// leads by then, nothing runs, and the alert about a stopped change tells people.
@@ -752,17 +775,31 @@ impl RequestContext<'_, '_> {
         }) else {
             return Answered::Now(not_found(id));
         };
-        let request = remaining_request(old, self.step);
-        let Some(new) = self.plan(&request, self.approvals_min(old.by_assistant)) else {
+
+        // What is left after the last step needs the same approvals as a new request.
+        let is_unfinished = old.status.is_unfinished();
+        let approvals_min = if is_unfinished && !old.by_assistant {
+            0
+        } else {
+            self.approvals_min(old.by_assistant)
+        };
+        let Some(new) = self.plan(&remaining_request(old, self.step), approvals_min) else {
             return Answered::AfterPlanning;
         };
 
         match new {
             Ok(mut new) => {
+                if is_unfinished && is_surprising(&old.plan, &new.plan, state) {
+                    new = new_change(self.step, new.plan, &old.by, approvals_min.max(1));
+                }
                 if keeps_approvals(old, &new) {
                     new.approvals_needed = 0;
                 }
                 self.record_new_change(Ok(replacement(id, old, new)))
+            }
+            // The status continues to say what is left.
+            Err(why) if is_unfinished && why != ChangeRefusal::NothingToChange => {
+                Answered::Now(refused(why))
             }
             Err(why) => {
                 self.records

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tanist_change_planner::drains;
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::Record;
-use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, IncidentId, Person};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
 use tanist_model::change::request::ChangeRequest;
@@ -87,6 +87,23 @@ impl State {
             .range(id..)
             .find(|(_, newer)| newer.replaces == Some(id))
             .map(|(newer, _)| *newer)
+    }
+
+    /// Returns whether Tanist may repeat the request of a change whose plan is out of date.
+    ///
+    /// A request that has missed its goal gets one more plan, and no third one: another tool may
+    /// work against it. Tanist's own changes have their own rules for another attempt.
+    pub(crate) fn may_plan_again(&self, change: &Change) -> bool {
+        let mut earlier = change.replaces;
+        while let Some(id) = earlier {
+            match self.changes.get(&id) {
+                Some(old) if !old.status.is_unfinished() => earlier = old.replaces,
+                // A forgotten change may have been unfinished too.
+                _ => return false,
+            }
+        }
+
+        change.by != Actor::Tanist
     }
 
     /// Returns the plans that will have been carried out when a new change moves partitions.
@@ -233,10 +250,8 @@ impl State {
                 change.by_assistant = *by_assistant;
                 change.reason = reason.clone();
                 change.ended_at = change.has_ended().then_some(record.at);
-                if *approvals_needed == 0
-                    && let Some(old) = replaces.and_then(|old| self.changes.get(&old))
-                {
-                    keep_approvals(&mut change, old);
+                if let Some(old) = replaces.and_then(|old| self.changes.get(&old)) {
+                    inherit(&mut change, old);
                 }
                 if *by_assistant {
                     self.suggested_at
@@ -296,6 +311,7 @@ impl State {
                     change.status = status.clone();
                     if change.has_ended() {
                         change.ended_at = Some(record.at);
+                        change.replaced_epochs.clear();
                     }
                 });
 
@@ -408,6 +424,7 @@ impl State {
             .deleted_records
             .saturating_add(outcome.deleted_records());
         change.excess_records = change.excess_records.saturating_add(outcome.excess_records);
+        note_replaced_epochs(change, plan, outcome);
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
                 // The leader tries again if this has failed. It is no reason to end the change.
@@ -525,11 +542,35 @@ fn forget_steps(change: &mut Change) {
     plan.finally = None;
 }
 
-/// Gives a change the approvals of the one that it replaces.
-fn keep_approvals(change: &mut Change, old: &Change) {
-    change.approvals.clone_from(&old.approvals);
-    change.approved_at = old.approved_at;
-    change.waived_rules.clone_from(&old.waived_rules);
+/// Gives a new change what still counts of the one that it replaces.
+fn inherit(change: &mut Change, old: &Change) {
+    // The limit for deleted records holds for the whole request.
+    change.excess_records = old.excess_records;
+
+    if change.approvals_needed == 0 && !old.status.is_unfinished() {
+        change.approvals.clone_from(&old.approvals);
+        change.approved_at = old.approved_at;
+        change.waived_rules.clone_from(&old.waived_rules);
+    }
+}
+
+/// Notes the elections of a plan that Kafka's metadata has confirmed.
+fn note_replaced_epochs(change: &mut Change, plan: &Plan, outcome: &Outcome) {
+    if change.has_ended() {
+        return;
+    }
+
+    for moved in outcome.applied_moves(plan) {
+        if moved.leader != Some(moved.new_leader) {
+            let elected = moved
+                .partitions
+                .iter()
+                .filter(|id| !outcome.has_refused(*id));
+            change
+                .replaced_epochs
+                .push((moved.leader_epoch, elected.collect()));
+        }
+    }
 }
 
 /// Notes which limit applies after an attempt to change the throttle of a change.
@@ -588,6 +629,7 @@ fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, out
                 kafka_message,
             };
             change.ended_at = Some(at);
+            change.replaced_epochs.clear();
         }
         // From now on, `tanist risks` reports the throttle.
         ChangeStage::Cleanup => {

@@ -65,25 +65,29 @@ impl State {
                 .is_some_and(|first| self.demotions.contains_key(first))
     }
 
-    /// Returns whether a broker would lose a partition for good if its demotion ended now.
+    /// Returns the partitions that these brokers would lose for good if their demotion ended now.
     ///
     /// A promotion skips partitions in which the broker is not in sync. Its plan also lacks those
     /// that a failback has moved since.
-    pub(crate) fn has_partitions_to_promote(
+    pub(crate) fn partitions_to_promote(
         &self,
         brokers: &BTreeSet<BrokerId>,
         topology: &Topology,
-    ) -> bool {
-        self.orders_before_demotion.iter().any(|(id, order)| {
+    ) -> Vec<PartitionId> {
+        let mut left = Vec::new();
+        for (id, order) in &self.orders_before_demotion {
             let Some(partition) = topology.partitions.get(id) else {
-                return false;
+                continue;
             };
 
             let is_theirs = order.first().is_some_and(|first| brokers.contains(first))
                 && has_same_brokers(&partition.replicas, order);
             let is_left_to_failback = self.original_orders.contains_key(id);
-            is_theirs && !is_left_to_failback && partition.replicas.first() != order.first()
-        })
+            if is_theirs && !is_left_to_failback && partition.replicas.first() != order.first() {
+                left.push(*id);
+            }
+        }
+        left
     }
 
     /// Notes that a change begins or is done. A broker is demoted from the first step on, and

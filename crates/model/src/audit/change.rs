@@ -6,7 +6,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::basics::ids::{Actor, BrokerId, ChangeId, Person, RequestId};
+use crate::basics::ids::{Actor, BrokerId, ChangeId, LeaderEpoch, Person, RequestId};
 use crate::basics::input::Reason;
 use crate::basics::time::LogTime;
 use crate::change::effect::{ChangeEffect, Measurement};
@@ -16,6 +16,7 @@ use crate::failover::copying::{BlockingFollowers, CopyObstacle};
 use crate::failover::decision::Inaction;
 use crate::failover::outcome::StepRefusal;
 use crate::failover::review::{HoldReason, Review};
+use crate::kafka::topology::PartitionSet;
 
 /// A change as every Tanist node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -53,6 +54,10 @@ pub struct Change {
     pub known_demotions: BTreeSet<BrokerId>,
     /// How many steps Kafka has accepted.
     pub steps_done: u16,
+    /// The partitions that it has given another leader, with their leader epoch before that.
+    /// Metadata with such an epoch is too old to judge the change. Empty once the change has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced_epochs: Vec<(LeaderEpoch, PartitionSet)>,
     /// Whether something remains to be removed at the end, such as a throttle.
     pub needs_cleanup: bool,
     /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself
@@ -117,7 +122,8 @@ pub enum ChangeStatus {
     },
     /// Too few people approved it in time.
     Expired,
-    /// The cluster has changed since the plan was made, so that it cannot start any more.
+    /// The cluster has changed since the plan was made, so that it cannot start any more, or has
+    /// not reached its goal.
     OutOfDate {
         why: ChangeRefusal,
     },
@@ -138,6 +144,16 @@ impl ChangeStatus {
             self,
             Self::OutOfDate {
                 why: ChangeRefusal::OtherReplicaElected { .. }
+            }
+        )
+    }
+
+    /// Returns whether a change has stopped after its last step without reaching its goal.
+    pub fn is_unfinished(&self) -> bool {
+        matches!(
+            self,
+            Self::OutOfDate {
+                why: ChangeRefusal::Unfinished(_)
             }
         )
     }
@@ -231,6 +247,7 @@ impl Change {
             deleted_records: 0,
             known_demotions: BTreeSet::new(),
             steps_done: 0,
+            replaced_epochs: Vec::new(),
             needs_cleanup: false,
             rates_left_on: BTreeSet::new(),
             held: None,

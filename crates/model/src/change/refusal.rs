@@ -21,6 +21,24 @@ pub struct ExcludedBrokers {
     pub maintenance: BTreeSet<BrokerId>,
 }
 
+/// What a change has not achieved after its last step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Remainder {
+    /// These demoted brokers lead partitions that the plan has not named as kept.
+    Leaders {
+        brokers: BTreeSet<BrokerId>,
+        partitions: NamedPartitions,
+    },
+    /// The drained broker has replicas.
+    Replicas {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+    },
+    /// Partitions lack the requested replicas or the requested leader.
+    Moves { partitions: NamedPartitions },
+}
+
 /// Why a request leads to no plan. `nearest` is the nearest request that would be allowed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -199,6 +217,8 @@ pub enum ChangeRefusal {
     },
     /// The partitions of the plan have changed while it was made.
     ClusterChanged,
+    /// The change has no step left, but the metadata does not show its goal.
+    Unfinished(Remainder),
     /// Tanist was recovered from a backup or from one node while the change waited for approval.
     TrioRecovered,
     /// All Tanist nodes were down while the change waited for approval.

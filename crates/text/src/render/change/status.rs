@@ -5,6 +5,7 @@ use std::time::Duration;
 use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::review::HoldReason;
@@ -97,7 +98,7 @@ pub(crate) fn change(view: &ChangeView, style: Style) -> Text {
         lines.push(sentences::observe_only());
     }
     if let Some((old, _)) = &view.replaces {
-        lines.push(replacement_text(*old, view.summary.approvals_needed).into());
+        lines.push(replacement_text(*old, &view.plan, view.summary.approvals_needed).into());
     }
     lines.extend(overlap_text(view));
 
@@ -171,9 +172,9 @@ pub(crate) fn change(view: &ChangeView, style: Style) -> Text {
     text
 }
 
-/// Says that a change is the new plan of `old`. If it needs no approval, it has those of `old`.
-pub(crate) fn replacement_text(old: ChangeId, approvals_needed: u8) -> String {
-    let kept = if approvals_needed == 0 {
+/// Says that a change is the new plan of `old`. Only added partitions can keep its approval.
+pub(crate) fn replacement_text(old: ChangeId, plan: &ChangePlan, approvals_needed: u8) -> String {
+    let kept = if approvals_needed == 0 && plan.partition_total().is_some() {
         ", and keeps its approval"
     } else {
         ""
@@ -432,7 +433,7 @@ pub fn change_record(record: &ChangeRecord) -> Text {
         } => text!(
             "Tanist planned again: {} {}",
             request_text(&plan.request),
-            replacement_text(*old, *approvals_needed)
+            replacement_text(*old, plan, *approvals_needed)
         ),
         ChangeRecord::Requested {
             plan, by, reason, ..
@@ -516,7 +517,7 @@ mod tests {
     use super::*;
     use tanist_model::basics::ids::Person;
     use tanist_model::basics::risk::Risk;
-    use tanist_model::change::plan::{ChangePlan, ChangePreview};
+    use tanist_model::change::plan::ChangePreview;
     use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
     fn view(status: ChangeStatus, waits: Option<ChangeWait>) -> ChangeView {

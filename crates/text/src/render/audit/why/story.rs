@@ -123,6 +123,7 @@ fn change_story(
                 }
             }
             Body::Change(ChangeRecord::Requested {
+                plan,
                 reason,
                 replaces,
                 approvals_needed,
@@ -133,7 +134,10 @@ fn change_story(
                     lines.push(text!("  reason: {}", quoted(reason.text())));
                 }
                 if let Some(old) = replaces {
-                    lines.push(text!("  {}", replacement_text(*old, *approvals_needed)));
+                    lines.push(text!(
+                        "  {}",
+                        replacement_text(*old, plan, *approvals_needed)
+                    ));
                 }
             }
             Body::Review(review) => {
@@ -196,7 +200,7 @@ fn change_story(
         Some((
             _,
             ChangeStatus::OutOfDate {
-                why: ChangeRefusal::ClusterChanged,
+                why: ChangeRefusal::ClusterChanged | ChangeRefusal::Unfinished(_),
             },
         )) => "before you request it again, see whether it has a new plan",
         _ => "all about it",

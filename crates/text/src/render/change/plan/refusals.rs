@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers};
+use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers, Remainder};
 use tanist_model::change::request::{BalanceGoal, ChangeRequest, TopicOwner};
 use tanist_model::kafka::topology::NamedPartitions;
 use tanist_model::operator::query::PartitionProblem;
@@ -11,7 +11,9 @@ use tanist_model::operator::query::PartitionProblem;
 use super::warnings::changed_since;
 use crate::render::answer::risks::{cannot_see, grant_describe};
 use crate::render::change::recovery::{other_replica_elected, unrecovered_lines};
-use crate::render::formatting::{count_text, escape, join_commas, named_partitions, similar_text};
+use crate::render::formatting::{
+    count_text, escape, join_and, join_commas, named_partitions, similar_text,
+};
 use crate::{Text, actions, text};
 
 /// Sentences name at most this many brokers or topics.
@@ -37,6 +39,28 @@ pub(crate) fn refusal_text(refusal: &ChangeRefusal) -> Text {
     text.extend(patch.map(|patch| format!("\n\n{patch}")));
     text.extend(instead.map(|instead| text!("\nYou can run: {}", instead)));
     text
+}
+
+/// Says what is left of a change. Tanist may have made a new plan, so this gives no advice.
+fn remainder_text(remainder: &Remainder) -> Text {
+    match remainder {
+        Remainder::Leaders {
+            brokers,
+            partitions,
+        } => text!(
+            "{} still {} {}.",
+            join_and(brokers),
+            if brokers.len() == 1 { "leads" } else { "lead" },
+            named_partitions(partitions)
+        ),
+        Remainder::Replicas { broker, partitions } => text!(
+            "{broker} still has replicas of {}.",
+            named_partitions(partitions)
+        ),
+        Remainder::Moves { partitions } => {
+            text!("It has not moved {}.", named_partitions(partitions))
+        }
+    }
 }
 
 /// Explains a refused change in separate parts, with the nearest possible request if there is one.
@@ -339,6 +363,7 @@ fn reason(refusal: &ChangeRefusal) -> Text {
         ChangeRefusal::ClusterChanged => {
             "The cluster has changed meanwhile. Request the change again.".into()
         }
+        ChangeRefusal::Unfinished(remainder) => remainder_text(remainder),
         ChangeRefusal::BrokerDown { broker } => {
             text!("{broker} has been down for too long to get replicas. Request the change again.")
         }
