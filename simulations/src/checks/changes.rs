@@ -42,6 +42,8 @@ pub(super) struct RequestedChange {
     moved: Vec<ReplicaChange>,
     pub(super) recoveries: Vec<PartitionRecovery>,
     pub(super) ended_at: Option<Timestamp>,
+    /// Whether it has ended after its last step without reaching its goal.
+    is_unfinished: bool,
 }
 
 impl Checks {
@@ -57,6 +59,7 @@ impl Checks {
             && let Some(change) = self.changes.get_mut(&ChangeId(id))
         {
             change.ended_at = Some(now);
+            change.is_unfinished = status.is_unfinished();
         }
 
         match (change, kept.record.incident) {
@@ -70,7 +73,7 @@ impl Checks {
                 _,
             ) => {
                 let request = plan.request.clone();
-                // A new plan always needs an approval. That of the old one counts only if both add
+                // A new plan needs an approval. That of the old one counts only if both add
                 // partitions up to the same total, without a new warning.
                 let partition_total = plan.partition_total();
                 let approvals = replaces
@@ -84,7 +87,13 @@ impl Checks {
                     })
                     .map(|old| old.approvals.clone())
                     .unwrap_or_default();
-                let approvals_needed = (*approvals_needed).max(u8::from(replaces.is_some()));
+                // Leaders that are left after the last step move like those of a new request.
+                let moves_leaders_left = plan.only_moves_leaders_from(0)
+                    && replaces
+                        .and_then(|old| self.changes.get(&old))
+                        .is_some_and(|old| old.is_unfinished);
+                let approvals_min = u8::from(replaces.is_some() && !moves_leaders_left);
+                let approvals_needed = (*approvals_needed).max(approvals_min);
                 let reduced = plan
                     .replica_changes()
                     .filter(|moved| moved.to.len() < moved.from.len());
@@ -104,6 +113,7 @@ impl Checks {
                     moved,
                     recoveries: plan.recoveries().cloned().collect(),
                     ended_at: None,
+                    is_unfinished: false,
                 };
                 self.changes
                     .insert(ChangeId(IncidentId(kept.head.index.0)), change);
