@@ -3,18 +3,18 @@
 //! The steps do not show that. They skip partitions that have changed meanwhile, and Kafka knows
 //! nothing of the goal: it puts new topics on a broker that is being demoted or drained.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::failover::decision::DecisionContext;
 use crate::state::State;
 use tanist_change_planner::{missed_partitions, moved_partitions};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::{ChangeRefusal, Remainder};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{NamedPartitions, Topology, has_same_brokers};
+use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topology, has_same_brokers};
 
 /// Returns the status of a change that has no step left, or `None` if it is not known yet.
 pub(super) fn final_status(
@@ -173,6 +173,33 @@ fn remainder(request: &ChangeRequest, left: &[PartitionId], topology: &Topology)
         },
         _ => Remainder::Moves { partitions },
     }
+}
+
+/// Returns the brokers that lead partitions which the plan moves to another leader.
+pub(super) fn other_leaders(
+    plan: &ChangePlan,
+    topology: &Topology,
+) -> BTreeMap<BrokerId, PartitionSet> {
+    let moves = plan
+        .steps
+        .iter()
+        .filter(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
+        .flat_map(ChangeStep::moved_partitions);
+
+    let mut others: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    for moved in moves {
+        if let Some(partition) = topology.partitions.get(&moved.partition)
+            && let Some(leader) = partition.leader
+            && moved.to.first() != Some(&leader)
+        {
+            others.entry(leader).or_default().push(moved.partition);
+        }
+    }
+
+    others
+        .into_iter()
+        .map(|(leader, partitions)| (leader, partitions.into_iter().collect()))
+        .collect()
 }
 
 pub(super) fn is_being_copied(id: &PartitionId, snapshot: &Snapshot) -> bool {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
-use super::goal::{final_status, is_being_copied};
+use super::goal::{final_status, is_being_copied, other_leaders};
 use super::promotions::promotion_stop;
 use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
@@ -31,7 +31,7 @@ use tanist_failover::plan::{plan_digest, plan_leader_moves};
 use tanist_failover::policy::Mode;
 use tanist_failover::score::ineligible_broker;
 use tanist_model::answer::change::{ChangeWait, WAIT_AFTER_FAILURE};
-use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, ChangeId, TopicId};
 use tanist_model::change::demotion::with_demoted_last;
@@ -388,18 +388,32 @@ fn continue_change(
             }
         }
         NextPart::Wait => {}
-        NextPart::End => {
-            if let Some(status) = final_status(change, round) {
-                let is_unfinished = status.is_unfinished();
-                round.records.write_status(id, status);
-                if is_unfinished {
-                    return NextRequest::NeedsNewPlan;
-                }
-            }
-        }
+        NextPart::End => return end_change(round, id, change),
     }
 
     NextRequest::Waits
+}
+
+/// Records the result of a change that has no step left, once it is known.
+fn end_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> NextRequest {
+    let Some(status) = final_status(change, round) else {
+        return NextRequest::Waits;
+    };
+
+    let leaders = other_leaders(&change.plan, &round.snapshot.topology);
+    if !leaders.is_empty() {
+        round
+            .records
+            .write_change(id, ChangeRecord::OtherLeaders { leaders });
+    }
+
+    let next = if status.is_unfinished() {
+        NextRequest::NeedsNewPlan
+    } else {
+        NextRequest::Waits
+    };
+    round.records.write_status(id, status);
+    next
 }
 
 /// Returns the brokers whose recent failure makes a change wait. Only one plan runs at a time, so a

@@ -214,7 +214,7 @@ fn new_change(
 fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> OperatorResponse {
     let replaces = change
         .replaces
-        .and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
+        .and_then(|old| Some((old, context.state.changes.get(&old)?.plan_as_carried_out())));
 
     let plans = replaces.iter().map(|(_, plan)| plan).chain([&change.plan]);
     let mentioned: BTreeSet<TopicId> = plans
@@ -228,12 +228,8 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
     let summary = summary(context, id, &change);
     let overlaps = overlapping_changes(context, id, &change);
 
-    let Change {
-        effect,
-        plan,
-        review,
-        ..
-    } = change;
+    let plan = change.plan_as_carried_out();
+    let Change { effect, review, .. } = change;
     OperatorResponse::Change(Box::new(ChangeView {
         summary,
         replaces,

@@ -326,6 +326,9 @@ impl State {
                     change.foreign_throttles.clone_from(throttles);
                 });
             }
+            ChangeRecord::OtherLeaders { leaders } => {
+                self.update_change(record, |change| change.other_leaders.clone_from(leaders));
+            }
             ChangeRecord::Measured { effect } => {
                 self.update_change(record, |change| {
                     change.effect = Some((**effect).clone());

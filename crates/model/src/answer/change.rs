@@ -89,6 +89,7 @@ impl ChangeSummary {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeView {
     pub summary: ChangeSummary,
+    /// After the last step, it has the real leaders instead of the planned ones.
     pub plan: Arc<ChangePlan>,
     /// The change whose plan was out of date, with this plan. This one replaces it.
     pub replaces: Option<(ChangeId, Arc<ChangePlan>)>,

@@ -58,6 +58,9 @@ pub struct Change {
     /// Metadata with such an epoch is too old to judge the change. Empty once the change has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced_epochs: Vec<(LeaderEpoch, PartitionSet)>,
+    /// The brokers that led partitions instead of the planned ones after its last step.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_leaders: BTreeMap<BrokerId, PartitionSet>,
     /// Whether something remains to be removed at the end, such as a throttle.
     pub needs_cleanup: bool,
     /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself
@@ -216,6 +219,10 @@ pub enum ChangeRecord {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         throttles: Vec<SettingChange>,
     },
+    /// The last status follows. See [`Change::other_leaders`].
+    OtherLeaders {
+        leaders: BTreeMap<BrokerId, PartitionSet>,
+    },
     /// What the change has done.
     Measured { effect: Box<ChangeEffect> },
 }
@@ -248,6 +255,7 @@ impl Change {
             known_demotions: BTreeSet::new(),
             steps_done: 0,
             replaced_epochs: Vec::new(),
+            other_leaders: BTreeMap::new(),
             needs_cleanup: false,
             rates_left_on: BTreeSet::new(),
             held: None,
@@ -287,6 +295,34 @@ impl Change {
             self.status = ChangeStatus::Done;
             self.steps_done = 1;
         }
+    }
+
+    /// Returns the plan with the leaders that its partitions really had after the last step.
+    pub fn plan_as_carried_out(&self) -> Arc<ChangePlan> {
+        let mut plan = Arc::clone(&self.plan);
+        if self.other_leaders.is_empty() {
+            return plan;
+        }
+
+        for step in &mut Arc::make_mut(&mut plan).steps {
+            let ChangeStep::MoveLeaders { partitions } = step else {
+                continue;
+            };
+
+            partitions.retain_mut(|moved| {
+                let mut others = self.other_leaders.iter();
+                let Some((leader, _)) = others.find(|(_, led)| led.contains(&moved.partition))
+                else {
+                    return true;
+                };
+
+                moved.to.sort_by_key(|replica| replica != leader);
+                // Somebody else may have moved the partition to other brokers.
+                moved.to.contains(leader)
+            });
+        }
+
+        plan
     }
 
     /// Returns the last step of the plan: it removes the throttle, and restores the one from

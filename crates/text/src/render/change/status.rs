@@ -498,6 +498,15 @@ pub fn change_record(record: &ChangeRecord) -> Text {
             }
         },
         ChangeRecord::Began { .. } => "the change begins".into(),
+        ChangeRecord::OtherLeaders { leaders } => {
+            let led = leaders.iter().map(|(leader, partitions)| {
+                format!(
+                    "{leader} leads {}",
+                    count_text(partitions.len(), "partition")
+                )
+            });
+            text!("unlike in the plan, {}", join_and(led))
+        }
         ChangeRecord::Measured { effect } if effect.worse.is_empty() => {
             "the change has made nothing worse".into()
         }
