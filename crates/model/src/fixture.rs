@@ -536,6 +536,7 @@ impl StatusView {
             missing: BTreeSet::new(),
             unavailable_probes: BTreeSet::new(),
             hidden_partitions: None,
+            doubted_leaders: BTreeSet::new(),
             problems: Vec::new(),
         }
     }

@@ -77,6 +77,9 @@ pub struct Readings {
     pub(crate) copy_table: CopyTable,
     /// Stuck partitions that have had their election, with the high watermark of that time.
     elected_while_stuck: BTreeMap<PartitionId, Offset>,
+    /// Partitions whose writes waited when they got another leader, with the high watermark of that
+    /// time, and when the metadata first showed the election.
+    elected_while_waiting: BTreeMap<PartitionId, (Offset, Timestamp)>,
     acknowledged: Acknowledged,
     /// The newest loss of each partition. A restart of this node forgets them.
     pub lost_records: BTreeMap<PartitionId, LostRecords>,
@@ -355,6 +358,7 @@ impl Readings {
         }
 
         self.note_elections(&topology);
+        self.note_inherited_waits(&topology, confirmed_at);
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
         self.copies.retain(|broker, _| loads.contains_key(broker));
         for (leader, writes) in &mut self.waiting_writes {

@@ -95,6 +95,8 @@ pub(crate) struct AlertTracker {
     reach: Reach,
     /// Until then, the metadata may be from a time in which this node reached less of Kafka.
     may_be_outdated_until: Timestamp,
+    /// Whether writes waited before an election, and no reading has shown yet that they work.
+    has_inherited_waits: bool,
     /// Since when writes wait for followers, according to the log ends.
     writes_wait_since: Option<Timestamp>,
     /// When each level of each problem was first and last justified.
@@ -153,6 +155,8 @@ impl AlertTracker {
             .partitions_that_wait()
             .map(|waiting| waiting.since)
             .min();
+        let unproven = situation.readings.leaders_of_inherited_waits(now.at);
+        self.has_inherited_waits = !unproven.is_empty();
 
         let reach = Reach::of(situation);
         if reach > self.reach {
@@ -198,8 +202,10 @@ impl AlertTracker {
 
         // If the reason for an outage changes, its page stays until the alert about the new reason
         // has become one. When Kafka has just begun to answer again, such a reason is not known yet:
-        // the metadata from before the outage shows healthy partitions.
+        // the metadata from before the outage shows healthy partitions. Nor is it known just after an
+        // election, which erases the evidence of waiting writes.
         let may_get_other_page = now.at < self.may_be_outdated_until
+            || self.has_inherited_waits
             || problems
                 .iter()
                 .any(|(level, problem)| is_no_page_yet(problem, *level, known));

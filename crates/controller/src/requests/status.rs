@@ -10,7 +10,7 @@ use crate::event::{NodeRole, PauseFile};
 use crate::node_records::settings_differences;
 use crate::state::{Incident, PendingApproval, State};
 use tanist_change_planner::tanist_settings::unknown_settings;
-use tanist_failover::detect::{BrokerHealth, current_kind};
+use tanist_failover::detect::{BrokerHealth, ClusterHealth, current_kind};
 use tanist_failover::plan::{healthy_for, is_all_restored};
 use tanist_model::answer::impact::PartitionsAtRisk;
 use tanist_model::answer::response::{NotFound, OperatorResponse};
@@ -86,6 +86,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
             .collect(),
         controller: snapshot.controller,
         brokers: broker_views(context, &snapshot),
+        doubted_leaders: doubted_leaders(context, &snapshot),
         incidents: state
             .incidents
             .iter()
@@ -229,6 +230,20 @@ fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerVie
     }
 
     views
+}
+
+/// See [`StatusView::doubted_leaders`]. A finding also rests on what the other nodes have read.
+fn doubted_leaders(context: &StepContext<'_>, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    let readings = context.observations.tracker.readings();
+    let mut doubted = readings.leaders_of_inherited_waits(context.now.at);
+
+    let health = ClusterHealth::judge(snapshot, &context.options.policy);
+    for (broker, load) in &snapshot.loads {
+        if load.partitions_led > 0 && health.of(*broker).finding.is_some() {
+            doubted.insert(*broker);
+        }
+    }
+    doubted
 }
 
 fn incident_view(

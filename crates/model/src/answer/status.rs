@@ -80,6 +80,10 @@ pub struct StatusView {
     pub nodes: Vec<NodeView>,
     pub controller: Option<ControllerId>,
     pub brokers: Vec<BrokerView>,
+    /// Leaders whose partitions may not work, even if they answer: they have a finding, or have just
+    /// taken over writes that waited.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub doubted_leaders: BTreeSet<BrokerId>,
     pub incidents: Vec<IncidentView>,
     pub plans: Vec<PlanSummary>,
     /// Changes that wait for approval, run or are paused.

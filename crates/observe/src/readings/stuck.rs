@@ -1,16 +1,21 @@
-//! Lists the partitions that a plan at the deadline changes, and remembers their elections.
+//! Lists the partitions that a plan at the deadline changes, and remembers the elections of
+//! partitions whose writes wait.
 //!
 //! `copying` says when a partition is stuck, and what can end its wait.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::Readings;
 use tanist_failover::timing::STOPPED_AFTER;
-use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
 use tanist_model::kafka::topology::Topology;
+
+/// If writes still wait after an election, three readings of the new leader show that.
+const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
 
 impl Readings {
     /// Returns what can end the wait of each stuck partition, and of those that wait behind it.
@@ -96,13 +101,48 @@ impl Readings {
             .retain(|id, _| new.partitions.contains_key(id));
     }
 
-    /// Allows another election for the partitions whose writes have worked again.
+    /// Remembers the waiting partitions that have another leader in this new metadata. The election
+    /// erases the evidence of the wait, but may not end it.
+    ///
+    /// If the old leader has left the ISR, as after a crash, the reason for the wait is gone.
+    pub(super) fn note_inherited_waits(&mut self, new: &Topology, read_at: Timestamp) {
+        let mut elected = Vec::new();
+        for waiting in self.partitions_that_wait() {
+            if let Some(now) = new.partitions.get(&waiting.id)
+                && now.leader != Some(waiting.leader)
+                && now.isr.contains(&waiting.leader)
+            {
+                elected.push((waiting.id, (waiting.high_watermark, read_at)));
+            }
+        }
+
+        self.elected_while_waiting.extend(elected);
+        self.elected_while_waiting
+            .retain(|_, (_, elected_at)| read_at.since(*elected_at) < WAIT_SEEN_AGAIN_WITHIN);
+    }
+
+    /// Returns the brokers that have just taken over partitions whose writes waited, until a reading
+    /// shows that their followers copy.
+    pub fn leaders_of_inherited_waits(&self, now: Timestamp) -> BTreeSet<BrokerId> {
+        self.elected_while_waiting
+            .iter()
+            .filter(|(_, (_, elected_at))| now.since(*elected_at) < WAIT_SEEN_AGAIN_WITHIN)
+            .filter_map(|(id, _)| self.topology()?.partitions.get(id)?.leader)
+            .collect()
+    }
+
+    /// Forgets the elections of the partitions whose writes have worked again. That allows another.
     pub(super) fn note_progress(&mut self, reading: &OffsetsReading) {
-        self.elected_while_stuck.retain(|id, stuck_at| {
+        let has_moved = |id: &PartitionId, before: Offset| {
             reading
                 .high_watermarks
                 .get(id)
-                .is_none_or(|now| *now <= *stuck_at)
-        });
+                .is_some_and(|now| *now > before)
+        };
+
+        self.elected_while_stuck
+            .retain(|id, before| !has_moved(id, *before));
+        self.elected_while_waiting
+            .retain(|id, (before, _)| !has_moved(id, *before));
     }
 }

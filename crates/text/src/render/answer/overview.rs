@@ -213,7 +213,10 @@ fn verdict(
         Some(count) if super::status::has_current_metadata(view) => {
             let unchecked = super::status::unchecked_leaders(view);
             if !unchecked.is_empty() {
-                let headline = format!("Tanist cannot check {}.", join_and(unchecked));
+                let headline = format!(
+                    "Tanist cannot confirm that {} can serve clients.",
+                    join_and(unchecked)
+                );
                 return (Urgency::Unknown, headline, NOT_ALL_KNOWN.to_owned());
             }
 

@@ -218,12 +218,13 @@ pub(crate) fn has_current_metadata(view: &StatusView) -> bool {
             .any(|probe| probe.probe == ProbeKind::Metadata)
 }
 
-/// Returns the brokers that lead partitions without a proof that they answer. That Tanist has found
-/// no failure is no such proof.
+/// Returns the brokers that lead partitions without a proof that they answer, or with a reason for
+/// doubt. That Tanist has found no failure is no such proof.
 pub(crate) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
     view.brokers
         .iter()
-        .filter(|broker| broker.partitions_led > 0 && !is_reached_now(broker, view))
+        .filter(|broker| broker.partitions_led > 0)
+        .filter(|broker| !is_reached_now(broker, view) || view.doubted_leaders.contains(&broker.id))
         .map(|broker| broker.id)
         .collect()
 }
