@@ -189,7 +189,7 @@ async fn ask_while_followers_are_cut_off(
             let status = Vec::from_iter(status.split_whitespace()).join(" ");
             let forecast = nodes.run_command(follower, &["whatif", "b1"]).await.stdout;
 
-            (status.contains("because other brokers do not copy")
+            (status.contains("because writes to b1 wait for the followers")
                 && forecast.contains("no writes already"))
             .then_some(())
         },
@@ -203,7 +203,7 @@ async fn ask_while_followers_are_cut_off(
             (
                 ask("is everything all right?"),
                 ("status", json!({})),
-                &["NOW: ", name, "other brokers do not"],
+                &["NOW: ", name, "writes to b1 wait"],
             ),
             (
                 ask("may I restart b1?"),

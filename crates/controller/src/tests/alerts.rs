@@ -197,7 +197,7 @@ fn alert_names_the_leader_from_which_followers_do_not_copy() {
     }
 
     world.live(Duration::from_secs(15));
-    let cause = "Page cluster: 6 partitions refuse acks=all writes: b3 does not copy from b2";
+    let cause = "Page cluster: 6 partitions refuse acks=all writes: writes to b2 wait for b3";
     let known = "Information inc-4: b1 has crashed";
     assert_eq!(active(&world), [cause, known]);
 

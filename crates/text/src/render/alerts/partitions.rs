@@ -97,7 +97,8 @@ pub fn cluster(
             actions::status()
         )),
         None if cause.is_some() => details.push(text!(
-            "{NOT_COPYING_CAUSES} A replication throttle can also be the reason."
+            "The cause is not known. After a large failover, brokers can need some time to apply it. \
+             {NOT_COPYING_CAUSES} A replication throttle can also be the reason."
         )),
         None => details.push(text!(
             "Check the brokers that have these partitions: {}",
@@ -135,25 +136,16 @@ pub fn wrong_advertised_address(problem: &str) -> AlertText {
     )
 }
 
-/// Names the followers and the leader, if there is only one of either.
+/// Names the followers and the leader, if there is only one of either. The log ends show a wait,
+/// but not its cause: a follower may be cut off, throttled, or busy with new metadata.
 fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     let followers = join_and(&stuck.followers);
+    let leaders = join_and(&stuck.leaders);
     match (stuck.followers.len(), stuck.leaders.len()) {
         (0, 0) => None,
-        (0, _) => Some(format!(
-            "other brokers do not copy from {}",
-            join_and(&stuck.leaders)
-        )),
-        (1, 0) => Some(format!("{followers} does not copy from other brokers")),
-        (_, 0) => Some(format!("{followers} do not copy from other brokers")),
-        (1, _) => Some(format!(
-            "{followers} does not copy from {}",
-            join_and(&stuck.leaders)
-        )),
-        (_, 1) => Some(format!(
-            "{followers} do not copy from {}",
-            join_and(&stuck.leaders)
-        )),
+        (0, _) => Some(format!("writes to {leaders} wait for the followers")),
+        (_, 0) => Some(format!("writes wait for {followers}")),
+        (1, _) | (_, 1) => Some(format!("writes to {leaders} wait for {followers}")),
         _ => None,
     }
 }

@@ -177,16 +177,15 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
                 })
                 .collect();
             (
-                format!(", because other brokers do not copy from {brokers}"),
+                format!(", because writes to {brokers} wait for the followers"),
                 next,
             )
         }
         (0, 0) => (String::new(), Text::default()),
-        (0, count) if leaders.is_empty() => {
-            let does = if count == 1 { "does" } else { "do" };
+        (0, _) if leaders.is_empty() => {
             let brokers = join_and(followers);
             (
-                format!(", because {brokers} {does} not copy from other brokers"),
+                format!(", because writes wait for {brokers}"),
                 text!(" If this lasts, check the disk and the network of {brokers}."),
             )
         }

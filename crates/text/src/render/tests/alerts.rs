@@ -204,9 +204,9 @@ fn refused_writes_are_explained_by_followers_that_do_not_copy() {
     shows(
         &cluster(&partitions, &stuck, None, &topology()),
         &expect![[r#"
-        orders-0 and orders-4 refuse acks=all writes: b1 and b3 do not copy from b2
+        orders-0 and orders-4 refuse acks=all writes: writes to b2 wait for b1 and b3
         - More replicas must copy their records before writes with acks=all work again.
-        - Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. A replication throttle can also be the reason.
+        - The cause is not known. After a large failover, brokers can need some time to apply it. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. A replication throttle can also be the reason.
     "#]],
     );
 }
