@@ -375,3 +375,49 @@ impl Change {
         self.status.is_final()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::ids::PartitionId;
+    use crate::basics::risk::Risk;
+    use crate::change::demotion::DemotionEnd;
+    use crate::change::plan::{ChangePreview, ReplicaChange};
+    use crate::change::request::ChangeRequest;
+    use crate::fixture::{ORDERS, orders};
+
+    #[test]
+    fn result_has_the_real_leaders() {
+        let moved = |number| ReplicaChange {
+            partition: PartitionId {
+                topic: ORDERS,
+                number,
+            },
+            from: [1, 2, 3].map(BrokerId).to_vec(),
+            to: [2, 3, 1].map(BrokerId).to_vec(),
+        };
+        let plan = ChangePlan {
+            request: ChangeRequest::Demote {
+                brokers: [BrokerId(1)].into(),
+                end: DemotionEnd::OnRequest,
+            },
+            risk: Risk::Reversible,
+            steps: vec![ChangeStep::MoveLeaders {
+                partitions: (0..3).map(moved).collect(),
+            }],
+            finally: None,
+            preview: ChangePreview::default(),
+            warnings: Vec::new(),
+        };
+        let mut change = Change::new(Arc::new(plan), Actor::Tanist, 0, 0, LogTime::default());
+        change.other_leaders = [(BrokerId(3), orders([1])), (BrokerId(4), orders([2]))].into();
+
+        let result = change.plan_as_carried_out();
+
+        let moves = result.steps.iter().flat_map(ChangeStep::moved_partitions);
+        let leaders: Vec<_> = moves
+            .map(|moved| (moved.partition.number, moved.to[0].0))
+            .collect();
+        assert_eq!(leaders, [(0, 2), (1, 3)]);
+    }
+}
