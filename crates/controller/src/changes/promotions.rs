@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::start_own_change;
-use super::steps::newly_demoted;
 use crate::context::cannot_act;
 use crate::failover::decision::DecisionContext;
 use tanist_failover::detect::Contact;
@@ -118,4 +117,13 @@ pub(super) fn promotion_stop(change: &Change, snapshot: &Snapshot) -> Option<Cha
     }
     let is_demoted_again = !brokers.is_disjoint(&newly_demoted(change, snapshot));
     is_demoted_again.then_some(ChangeRefusal::ClusterChanged)
+}
+
+/// Returns the brokers that other changes have demoted since this one was planned.
+pub(super) fn newly_demoted(change: &Change, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    let demoted = &snapshot.constraints.demoted - &change.known_demotions;
+    match &change.plan.request {
+        ChangeRequest::Demote { brokers, .. } => &demoted - brokers,
+        _ => demoted,
+    }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
 use super::goal::{final_status, is_being_copied, other_leaders};
-use super::promotions::promotion_stop;
+use super::promotions::{newly_demoted, promotion_stop};
 use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
     DecisionContext, Proposal, act_verdict, record_waiting, single_step,
@@ -199,15 +199,6 @@ fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
         .filter(|moved| snapshot.topology.partitions.contains_key(&moved.partition))
         .filter_map(|moved| moved.to.first())
         .any(|leader| newly_demoted.contains(leader))
-}
-
-/// Returns the brokers that other changes have demoted since this one was planned.
-pub(super) fn newly_demoted(change: &Change, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
-    let demoted = &snapshot.constraints.demoted - &change.known_demotions;
-    match &change.plan.request {
-        ChangeRequest::Demote { brokers, .. } => &demoted - brokers,
-        _ => demoted,
-    }
 }
 
 /// Returns the plan of a change, in which the moves of leaders keep newly demoted brokers last.
