@@ -7,7 +7,8 @@ use std::time::Duration;
 use super::log_dirs::full_disk;
 use super::partitions::{affected_partitions, stopped_in_other_alerts};
 use super::problem::{
-    AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
+    AlertProblem, KAFKA_CONTROLLERS, OUT_OF_SYNC_MAX, Outages, PLANNED_UNDER_MIN_ISR_MAX,
+    REPORTED_AFTER, Situation,
 };
 use crate::broker_views::fenced_but_running;
 use crate::state::{Incident, State};
@@ -813,15 +814,18 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, Duration::ZERO));
     }
 
+    let is_catching_up = brokers
+        .iter()
+        .any(|broker| broker.recovery == Recovery::CatchingUp);
+    if is_catching_up {
+        levels.push((AlertLevel::Ticket, OUT_OF_SYNC_MAX));
+    }
+
     // After its alert has ended, another failure may be the reason why a replica leaves the ISR.
     let is_known = incidents
         .iter()
         .any(|(_, incident)| state.alerts.contains_key(&incident.alert.to_string()));
-    if is_known
-        && brokers
-            .iter()
-            .any(|broker| broker.recovery == Recovery::CatchingUp)
-    {
+    if is_known && is_catching_up {
         let after = if is_planned {
             PERSISTENT_AFTER
         } else {

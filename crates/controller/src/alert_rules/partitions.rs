@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::problem::{
-    AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
+    AlertProblem, OUT_OF_SYNC_MAX, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
+    has_login_failures,
 };
 use crate::broker_views::fenced_but_running;
 use crate::state::State;
@@ -35,10 +36,6 @@ const CLUSTER: &str = "cluster";
 /// By then, Tanist has read the metadata again. If somebody has created the topic anew, nothing is
 /// lost.
 const LOST_RECORDS_CONFIRMED_AFTER: Duration = Duration::from_secs(10);
-
-/// How long partitions may lack a copy to spare. A broker that returns after a failure needs time
-/// to copy records.
-const AT_MIN_ISR_MAX: Duration = Duration::from_mins(15);
 
 /// How long a partition may have only one replica although the others of its topic have more.
 /// Another tool may be changing the topic.
@@ -436,7 +433,7 @@ pub(super) fn spare_copy_problem(
         .map(|partition| partition.id)
         .collect();
     let after = if by_setting.is_empty() {
-        AT_MIN_ISR_MAX
+        OUT_OF_SYNC_MAX
     } else {
         PERSISTENT_AFTER
     };

@@ -922,6 +922,20 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         ));
     }
 
+    let catching_up: Vec<BrokerId> = outage
+        .brokers
+        .iter()
+        .filter(|failed| failed.recovery == Recovery::CatchingUp)
+        .map(|failed| failed.broker)
+        .collect();
+    if !catching_up.is_empty() && down.is_empty() {
+        steps.push(text!(
+            "If the lag of {} does not shrink, check the broker's log, its disks, and its \
+             connections to the other brokers.",
+            join_and(&catching_up)
+        ));
+    }
+
     // Other alerts can have further such partitions, so a count would contradict `tanist status`.
     if !outage.partitions.at_min_isr.is_empty() {
         steps.push(
@@ -929,11 +943,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
              ends."
                 .into(),
         );
-    } else if outage
-        .brokers
-        .iter()
-        .any(|broker| broker.recovery == Recovery::CatchingUp)
-    {
+    } else if !catching_up.is_empty() {
         steps.push("Do not stop another broker until this alert ends.".into());
     }
 
