@@ -20,7 +20,7 @@ use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DO
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
-use tanist_model::failover::broker_record::{Phase, Suspicion};
+use tanist_model::failover::broker_record::{BrokerOutage, Phase, Suspicion};
 use tanist_model::failover::copying::{CopyObstacle, TightThrottle};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
@@ -48,8 +48,8 @@ const FAILOVER_TIME: Duration = Duration::from_secs(2);
 /// paged. A planned restart takes less.
 const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 
-/// How often a broker may fail before that is a ticket, even if it returns each time.
-const FAILURES_MAX: u16 = 2;
+/// How often a broker may fail within a day before that is a ticket, even if it returns each time.
+const FAILURES_MAX: usize = 2;
 
 /// How long brokers may answer slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
@@ -330,6 +330,7 @@ fn failed_broker<'a>(
         failures: record
             .and_then(|record| record.failures().get(&kind).copied())
             .unwrap_or(1),
+        fails_often: fails_often(broker, snapshot),
         deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
         failback: failback(id, broker, situation),
         takeovers: situation.takeovers.and_then(|all| all.get(&id)),
@@ -810,7 +811,10 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, STUCK_MAX));
     }
 
-    if brokers.iter().any(|broker| fails_often(broker, state)) {
+    if brokers
+        .iter()
+        .any(|broker| broker.fails_often || broker.recovery == Recovery::Pausing)
+    {
         levels.push((AlertLevel::Ticket, Duration::ZERO));
     }
 
@@ -892,12 +896,13 @@ fn was_shut_down(broker: &FailedBroker) -> bool {
     )
 }
 
-fn fails_often(broker: &FailedBroker, state: &State) -> bool {
-    match broker.recovery {
-        Recovery::Down | Recovery::CatchingUp => state.failure_count(broker.broker) > FAILURES_MAX,
-        Recovery::Pausing => true,
-        Recovery::OnTrial | Recovery::InSync => false,
-    }
+/// Returns whether the broker's present failure is one of too many. The ticket stays when the broker
+/// is back, because a failure of some seconds would leave people no time to read it.
+fn fails_often(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let has_failed = snapshot
+        .outage(broker)
+        .is_some_and(BrokerOutage::is_failure);
+    has_failed && snapshot.earlier_outages(broker).len() >= FAILURES_MAX
 }
 
 /// Describes brokers that keep pausing, but never for long enough to open an incident.

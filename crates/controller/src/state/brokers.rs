@@ -715,14 +715,14 @@ fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
     }
 }
 
-/// Ends the present outage. It is remembered, unless it was only a warning.
+/// Ends the present outage. It is remembered if the broker has failed.
 fn retire_outage(record: &mut BrokerRecord) {
     record.earlier_failures = record.failures();
     let Some(outage) = record.outage.take() else {
         return;
     };
 
-    if outage.has_had_plan() || outage.cause.has_stopped() || outage.cause.is_gray() {
+    if outage.is_failure() {
         record.earlier_outages.push(outage.failed_at);
     }
     if record.earlier_outages.len() > EARLIER_OUTAGES_MAX {

@@ -53,7 +53,7 @@ pub struct BrokerRecord {
     #[serde(skip_serializing_if = "is_default")]
     pub open_requests: Vec<OpenRequest>,
     /// When its earlier outages began, oldest first: at most [`EARLIER_OUTAGES_MAX`], for
-    /// [`EARLIER_OUTAGES_KEPT_FOR`]. Only the language model is told of them.
+    /// [`EARLIER_OUTAGES_KEPT_FOR`]. Clean restarts and warnings are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_outages: Vec<LogTime>,
 }
@@ -335,6 +335,12 @@ impl BrokerOutage {
     /// Returns the kind as which the failure counts. A broker that starts again has still crashed.
     pub fn counts_as(&self) -> FindingKind {
         self.restarts_after.unwrap_or(self.cause)
+    }
+
+    /// Returns `false` for a clean restart, and for a warning without a plan.
+    pub fn is_failure(&self) -> bool {
+        let kind = self.counts_as();
+        self.has_had_plan() || kind.is_failure() || kind.is_gray()
     }
 
     /// Returns whether the outage is past [`Phase::Confirmed`].

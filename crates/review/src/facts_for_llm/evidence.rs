@@ -368,7 +368,7 @@ pub(crate) fn last_day(broker: BrokerId, snapshot: &Snapshot) -> String {
         ""
     };
     format!(
-        "{broker} has had {at_least}{} in the last 24 h, restarts included. The last one began \
+        "{broker} has had {at_least}{} in the last 24 h, apart from clean restarts. The last one began \
          {} ago.",
         count_text(earlier.len(), "earlier outage"),
         duration_text(snapshot.taken_at.since(*last))

@@ -95,6 +95,7 @@ const CRASHED: FailedBroker = FailedBroker {
     broker: BrokerId(2),
     kind: FindingKind::BrokerCrashed,
     failures: 1,
+    fails_often: false,
     recovery: Recovery::Down,
     isolation: None,
     unreplicated_records: None,
