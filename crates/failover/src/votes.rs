@@ -440,6 +440,15 @@ pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> O
     )
 }
 
+/// Returns whether a broker answers slowly, so that others should lead. If most brokers are slow,
+/// none counts, because the others could not take their load.
+pub fn is_slower_than_most(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let is_slow = |broker: &&BrokerId| slow_answers(**broker, snapshot, policy).is_some();
+    let brokers = &snapshot.topology.brokers;
+
+    is_slow(&&broker) && 2 * brokers.keys().filter(is_slow).count() <= brokers.len()
+}
+
 /// Returns the highest value that a majority has seen or exceeded.
 fn reached_by_majority<T: Ord + Copy>(
     values: impl Iterator<Item = T>,

@@ -632,6 +632,15 @@ impl Readings {
         gaps.into_iter().collect()
     }
 
+    /// Returns the brokers that stay in an ISR, although they keep lacking more than a second of that
+    /// partition's records.
+    pub fn late_followers(&self, now: Timestamp) -> BTreeSet<BrokerId> {
+        self.waiting_writes
+            .values()
+            .flat_map(|writes| writes.late_followers(now))
+            .collect()
+    }
+
     /// Returns the newest reading of each replica of a broker.
     pub(super) fn replicas_of(&self, broker: BrokerId) -> impl Iterator<Item = ReplicaLogEnd> {
         self.log_ends

@@ -17,6 +17,7 @@ use tanist_failover::guard::gap_beyond_limit;
 use tanist_failover::plan::{held_by_throttle, is_all_restored};
 use tanist_failover::policy::Policy;
 use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
+use tanist_failover::votes::is_slower_than_most;
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
@@ -51,7 +52,7 @@ const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 /// How often a broker may fail within a day before that is a ticket, even if it returns each time.
 const FAILURES_MAX: usize = 2;
 
-/// How long brokers may answer slowly. A burst of requests ends sooner.
+/// How long brokers may answer or copy slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
 
 /// How long a reassignment may wait for a broker that is down.
@@ -922,31 +923,39 @@ pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = A
     })
 }
 
-/// Describes brokers that answer so slowly that clients notice it.
-pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+/// Describes brokers that are so slow that clients notice it. That is also true during their
+/// incidents, whose alerts end when the brokers answer and are in sync.
+pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
-        snapshot, health, ..
+        snapshot,
+        health,
+        policy,
+        ..
     } = situation;
-    let slow = brokers_without_incident(snapshot)
-        .filter_map(|broker| Some((broker, health.of(broker).slow_answers?)))
-        .collect::<BTreeMap<BrokerId, Duration>>();
-    let slowest = slow.values().max()?;
+    let maintenance = &snapshot.constraints.maintenance;
 
-    // If most brokers are slow, the others could not take their load.
-    let has_fast_peers = 2 * slow.len() < snapshot.topology.brokers.len();
-    let leading = slow.keys().filter(|broker| {
-        snapshot
-            .loads
-            .get(broker)
-            .is_some_and(|load| load.partitions_led > 0)
+    let slow: BTreeMap<BrokerId, Duration> = snapshot
+        .topology
+        .brokers
+        .keys()
+        .filter(|broker| !maintenance.contains(broker))
+        .filter_map(|&broker| Some((broker, health.of(broker).slow_answers?)))
+        .collect();
+
+    // The alert about a finding says more.
+    let mut late_followers = situation.readings.late_followers(situation.now);
+    late_followers
+        .retain(|broker| !maintenance.contains(broker) && health.of(*broker).finding.is_none());
+    if slow.is_empty() && late_followers.is_empty() {
+        return None;
+    }
+
+    let to_demote = slow.keys().copied().filter(|broker| {
+        let load = snapshot.loads.get(broker);
+        load.is_some_and(|load| load.partitions_led > 0)
+            && is_slower_than_most(*broker, snapshot, policy)
     });
-    let to_demote = if has_fast_peers {
-        leading.copied().collect()
-    } else {
-        BTreeSet::new()
-    };
-
-    let text = slow_brokers(slow.keys(), *slowest, to_demote);
+    let text = slow_brokers(&slow, to_demote.collect(), &late_followers);
     Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
 }
 

@@ -30,6 +30,7 @@ use tanist_model::failover::plan::Plan;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::{MissingData, ReceivedReport, Snapshot};
 use tanist_model::kafka::topology::PartitionSet;
+use tanist_observe::partition_health::is_in_sync;
 use tanist_observe::readiness::failover_obstacle;
 use tanist_text::render::audit::access::unknown_setting;
 
@@ -273,6 +274,7 @@ fn incident_view(
         state: incident_state(context.state, id),
         failed_over: incident.has_failed_over
             || !context.state.original_orders_of(broker).is_empty(),
+        seems_recovered: health.finding.is_none() && is_in_sync(broker, &snapshot.topology),
         failback,
         lost_replicas: context
             .state

@@ -233,6 +233,9 @@ pub struct IncidentView {
     pub state: Option<IncidentState>,
     /// Whether a plan has given the broker's leadership to other brokers.
     pub failed_over: bool,
+    /// Whether the broker has no finding any more, and is in the ISRs of all its partitions.
+    #[serde(default)]
+    pub seems_recovered: bool,
     /// When the broker leads its partitions again; none while it is unreachable or if it has none
     /// to get back.
     pub failback: Option<FailbackView>,

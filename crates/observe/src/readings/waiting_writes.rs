@@ -303,6 +303,25 @@ impl WaitingWrites {
         (gap.records > 0 || gap.lag_records > 0).then_some(gap)
     }
 
+    /// Returns the followers that lag beyond the limit of a partition, once for each partition.
+    ///
+    /// A single reading can meet a large batch on its way, and among thousands of partitions one
+    /// always does. So the same partition must have been behind in several readings.
+    pub(super) fn late_followers(&self, now: Timestamp) -> impl Iterator<Item = BrokerId> {
+        self.0
+            .values()
+            .filter(move |write| {
+                now.since(write.confirmed_at) <= LOG_ENDS_READ_WITHIN
+                    && write.confirmed_at.since(write.exceeds_limit_since) >= LOG_ENDS_READ_WITHIN
+            })
+            .flat_map(|write| {
+                write.lags.iter().filter_map(|(follower, lag)| {
+                    let is_in_isr = write.conditions.isr.contains(follower);
+                    (is_in_isr && lag.records > write.limit_records).then_some(*follower)
+                })
+            })
+    }
+
     /// Returns the partitions whose high watermark has not moved for seconds, although their log
     /// has more records.
     pub(super) fn partitions<'a>(

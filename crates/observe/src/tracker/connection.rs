@@ -198,10 +198,22 @@ impl BrokerConnection {
         u32::try_from(recent.count()).unwrap_or(u32::MAX)
     }
 
+    /// Returns how long the last answer took. Zero if there was none.
+    fn last_response_time(&self) -> Duration {
+        match (self.answer_sent_at, self.answered_at) {
+            (Some(sent_at), Some(answered_at)) => answered_at.since(sent_at),
+            _ => Duration::ZERO,
+        }
+    }
+
     /// Returns how long answers take, if the broker answers and clients notice the delay.
     fn slow_answers(&self) -> Option<Duration> {
         let units = self.usual_response_time.as_millis() / SLOW_ANSWER_UNIT.as_millis();
-        let is_slow = !self.reachability.is_unreachable() && units > 0;
+        let answers = matches!(
+            self.reachability,
+            Reachability::Reachable | Reachability::Late | Reachability::Recovering
+        );
+        let is_slow = answers && units > 0;
         is_slow.then(|| SLOW_ANSWER_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
     }
 
@@ -264,7 +276,8 @@ impl BrokerConnection {
                 self.longest_pause = (gap, at);
             }
 
-            if has_paused && gap >= LONG_PAUSE_MIN {
+            // An overloaded broker needs as long for every answer. It is slow, and does not pause.
+            if has_paused && gap.saturating_sub(self.last_response_time()) >= LONG_PAUSE_MIN {
                 self.long_pauses
                     .retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
                 self.long_pauses.push(at);

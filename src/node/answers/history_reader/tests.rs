@@ -320,6 +320,7 @@ fn incident(last: IncidentState) -> IncidentView {
         open_for: Duration::ZERO,
         state: Some(last),
         failed_over: false,
+        seems_recovered: false,
         failback: None,
         lost_replicas: 0,
         open_requests: Vec::new(),

@@ -27,33 +27,55 @@ pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
     )
 }
 
-/// Describes brokers that answer, but slowly. The slowest takes this long. Faster brokers could
-/// lead for `to_demote`.
-pub fn slow_brokers<'a>(
-    brokers: impl IntoIterator<Item = &'a BrokerId>,
-    response_time: Duration,
+/// Describes brokers that work, but slowly: those that need these times for an answer, and followers
+/// that copy late. Faster brokers could lead for `to_demote`.
+pub fn slow_brokers(
+    response_times: &BTreeMap<BrokerId, Duration>,
     to_demote: BTreeSet<BrokerId>,
+    late_followers: &BTreeSet<BrokerId>,
 ) -> AlertText {
-    let title = format!(
-        "requests to {} take about {}",
-        join_and(brokers),
-        duration_text(response_time)
-    );
-    let mut response = text!("Tanist does not replace them as leaders, because they still work.");
-    if !to_demote.is_empty() {
-        let demote = actions::change(&ChangeRequest::Demote {
-            brokers: to_demote,
-            end: DemotionEnd::default(),
-        });
-        response += &text!(" To let faster brokers lead: {}", demote);
+    let mut titles = Vec::new();
+    let mut details = Vec::new();
+
+    if let Some(slowest) = response_times.values().max() {
+        titles.push(format!(
+            "requests to {} take about {}",
+            join_and(response_times.keys()),
+            duration_text(*slowest)
+        ));
+
+        let mut response =
+            text!("Tanist does not replace them as leaders, because they still work.");
+        if !to_demote.is_empty() {
+            let demote = actions::change(&ChangeRequest::Demote {
+                brokers: to_demote,
+                end: DemotionEnd::default(),
+            });
+            response += &text!(" To let faster brokers lead: {}", demote);
+        }
+        details.push(response);
+        details.push(
+            "Check the CPUs and disks of their hosts, and the network between them and their \
+             clients."
+                .into(),
+        );
     }
 
-    let details = vec![
-        response,
-        "Check the CPUs and disks of their hosts, and the network between them and their clients."
-            .into(),
-    ];
-    AlertText::new(title, details)
+    if !late_followers.is_empty() {
+        let names = join_and(late_followers);
+        let copy = if late_followers.len() == 1 {
+            "copies"
+        } else {
+            "copy"
+        };
+        titles.push(format!("{names} {copy} records more than a second late"));
+        details.push(text!(
+            "Kafka keeps {names} in the ISRs, so each acks=all write to these partitions takes as \
+             long. Check the disks of {names}, and the network between the brokers."
+        ));
+    }
+
+    AlertText::new(titles.join(", and "), details)
 }
 
 /// Describes brokers whose incidents have ended.

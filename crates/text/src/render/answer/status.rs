@@ -460,6 +460,14 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         {
             text!("{broker} answers again; this incident ends when it has been healthy for a while")
         }
+        (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None)
+            if *kind == FindingKind::SlowFollower && incident.seems_recovered =>
+        {
+            text!(
+                "{}, and is in all its ISRs again",
+                sentences::past_problem(*kind, *broker)
+            )
+        }
         (Some(IncidentState::InFlight(_)), Some(_)) => {
             text!("{broker} is back; Tanist is returning its leadership")
         }

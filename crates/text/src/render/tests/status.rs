@@ -401,6 +401,7 @@ fn status() -> StatusView {
             open_for: Duration::from_secs(61),
             state: Some(IncidentState::WouldAct(PLAN)),
             failed_over: false,
+            seems_recovered: false,
             failback: None,
             lost_replicas: 0,
             open_requests: Vec::new(),
