@@ -57,6 +57,7 @@ impl Planner<'_> {
                     (
                         !is_leader,
                         gaps.get(id, *broker).is_some_and(Gap::lags_beyond_limit),
+                        work.slow.contains(broker),
                         !is_preferred,
                         partitions_led,
                         is_counted,

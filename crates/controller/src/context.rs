@@ -10,8 +10,9 @@ use super::event::{Effect, OperationId, PauseFile};
 use super::observations::Observations;
 use super::planning::{NewPlan, PlanningJob, PlanningSubject, RequestSender};
 use super::state::State;
-use tanist_change_planner::{plan_change, readings_after};
+use tanist_change_planner::{PlannedWork, plan_change, readings_after};
 use tanist_failover::policy::{Mode, Policy};
+use tanist_failover::votes::is_slower_than_most;
 use tanist_model::answer::change::ChangeWait;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{BrokerId, ControllerId, Digest, Listener, NodeId};
@@ -179,11 +180,11 @@ pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
 
 impl StepContext<'_> {
     /// Makes a plan in the controller itself. This is only for requests that need no search.
-    pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
+    pub(super) fn plan_now(&mut self, request: &ChangeRequest) -> NewPlan {
+        let work = self.planned_work(Some(request));
         let state = self.state;
         let readings = self.observations.tracker.readings();
         let readings = readings_after(&state.queued_plans(), readings.clone());
-        let work = state.planned_work(self.log_time, self.topology());
 
         plan_change(
             request,
@@ -195,6 +196,25 @@ impl StepContext<'_> {
         .map(Arc::new)
     }
 
+    /// Returns what plans must spare. The nodes' votes are added only if the request needs them.
+    fn planned_work(&mut self, request: Option<&ChangeRequest>) -> PlannedWork {
+        let mut work = self.state.planned_work(self.log_time, self.topology());
+        match request {
+            Some(request) if request.is_recovery() => {
+                work.fenced_but_running = fenced_but_running(&self.assemble());
+            }
+            Some(ChangeRequest::Demote { .. }) => {
+                let snapshot = self.assemble();
+                let brokers = snapshot.topology.brokers.keys().copied();
+                work.slow = brokers
+                    .filter(|broker| is_slower_than_most(*broker, &snapshot, &self.options.policy))
+                    .collect();
+            }
+            _ => {}
+        }
+        work
+    }
+
     /// Orders a plan. The request comes back with it.
     pub(super) fn order_plan(
         &mut self,
@@ -202,11 +222,11 @@ impl StepContext<'_> {
         request: &OperatorRequest,
         subject: PlanningSubject,
     ) {
-        let mut work = self.state.planned_work(self.log_time, self.topology());
+        let mut work = self.planned_work(match &subject {
+            PlanningSubject::Change(change) => Some(change),
+            _ => None,
+        });
         work.topics_by_group = Arc::clone(&self.observations.groups.topics);
-        if matches!(&subject, PlanningSubject::Change(change) if change.is_recovery()) {
-            work.fenced_but_running = fenced_but_running(&self.assemble());
-        }
 
         let job = PlanningJob {
             sender,

@@ -94,6 +94,7 @@ struct BrokerCandidate {
     /// The same rule for a stuck partition that waits for this broker.
     ineligible_as_remedy: Option<Ineligible>,
     promotion: Promotion,
+    is_slow: bool,
     has_failed_recently: bool,
     failed_rack: FailedRack,
     rack: Option<Rack>,
@@ -380,6 +381,7 @@ impl<'a> LeaderScorer<'a> {
             promotion: candidate.promotion,
             shares_failed_rack: candidate.failed_rack,
             lag: Lag::Unknown,
+            is_slow: candidate.is_slow,
             has_failed_recently: candidate.has_failed_recently,
             rack_permille: round_down(rack_permille),
             load_permille: round_down(load_permille),
@@ -607,6 +609,7 @@ fn broker_candidate(
         is_only_recovering,
         ineligible_as_remedy,
         promotion,
+        is_slow: votes::is_slower_than_most(broker, snapshot, policy),
         has_failed_recently,
         failed_rack: match failed_rack {
             Some((failed_rack, meaning)) if rack.as_ref() == Some(failed_rack) => meaning,

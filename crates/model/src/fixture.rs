@@ -308,6 +308,7 @@ fn score(lag: Lag, load: u32, position: u16) -> CandidateResult {
         promotion: Promotion::Neutral,
         shares_failed_rack: FailedRack::No,
         lag,
+        is_slow: false,
         has_failed_recently: false,
         rack_permille: 0,
         load_permille: load,

@@ -59,6 +59,7 @@ fn are_leaders_as_good(old: &Plan, new: &Plan) -> bool {
             Some((
                 score.standing(),
                 score.lag,
+                score.is_slow,
                 score.promotion,
                 score.has_failed_recently,
             ))

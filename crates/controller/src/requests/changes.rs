@@ -725,7 +725,7 @@ impl RequestContext<'_, '_> {
     /// Returns the record that demotes brokers for planned work. It needs the same approvals as
     /// `tanist demote`.
     pub(super) fn demotion_for_work(
-        &self,
+        &mut self,
         brokers: BTreeSet<BrokerId>,
     ) -> Result<Body, ChangeRefusal> {
         let plan = self.step.plan_now(&ChangeRequest::Demote {

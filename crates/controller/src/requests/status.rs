@@ -12,6 +12,7 @@ use crate::state::{Incident, PendingApproval, State};
 use tanist_change_planner::tanist_settings::unknown_settings;
 use tanist_failover::detect::{BrokerHealth, ClusterHealth, current_kind};
 use tanist_failover::plan::{healthy_for, is_all_restored};
+use tanist_failover::votes::is_slower_than_most;
 use tanist_model::answer::impact::PartitionsAtRisk;
 use tanist_model::answer::response::{NotFound, OperatorResponse};
 use tanist_model::answer::risk::UnavailableProbe;
@@ -303,9 +304,17 @@ fn failback_view(
 
     let policy = &context.options.policy;
     let stable_time = policy.act.failback_after;
-    let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
+    let is_slow = is_slower_than_most(broker, snapshot, policy);
+    let remaining = match healthy_for(broker, snapshot) {
+        Some(healthy_for) => stable_time.saturating_sub(healthy_for),
+        // A broker that needs seconds for each answer never counts as healthy.
+        None if is_slow => stable_time,
+        None => return None,
+    };
 
-    let delay = if context.state.will_plan_trial(broker, policy) {
+    let delay = if is_slow {
+        Some(FailbackDelay::Slow)
+    } else if context.state.will_plan_trial(broker, policy) {
         Some(FailbackDelay::NeedsTrial)
     } else if snapshot.may_lead(broker).is_suspected() {
         Some(FailbackDelay::NeedsPerson)

@@ -315,11 +315,12 @@ fn leader_obstacle(
 }
 
 /// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it
-/// does not keep pausing.
+/// neither keeps pausing nor is slow.
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     healthy_for(broker, snapshot)
         .is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
         && !votes::keeps_pausing(votes::long_pauses(broker, snapshot, policy))
+        && !votes::is_slower_than_most(broker, snapshot, policy)
 }
 
 fn restricted(

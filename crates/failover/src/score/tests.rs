@@ -162,6 +162,21 @@ fn only_a_single_pause_is_forgiven_after_30_seconds() {
 }
 
 #[test]
+fn slow_broker_leads_only_if_the_others_lack_records() {
+    let slow = |broker: &str| all_nodes(&format!("slow-answers {broker} 500ms"));
+
+    assert_eq!(shares(&slow("b3")), [6, 0]);
+    assert_eq!(shares(&format!("{}{B2_LAGS}", slow("b3"))), [0, 6]);
+    assert_eq!(shares("n1 slow-answers b3 500ms\n"), [3, 3]);
+}
+
+#[test]
+fn slowness_does_not_count_if_most_brokers_are_slow() {
+    let slow = all_nodes("slow-answers b1 500ms") + &all_nodes("slow-answers b3 500ms");
+    assert_eq!(shares(&slow), [3, 3]);
+}
+
+#[test]
 fn restarted_broker_comes_last_until_its_trial() {
     assert_eq!(shares("incident b2 inc-3 broker_crashed acted\n"), [0, 6]);
 }

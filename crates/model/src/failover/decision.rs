@@ -247,6 +247,6 @@ pub enum RestoreObstacle {
     Suspected(BrokerId),
     /// The original leader lags in the metadata log.
     MetadataLagging(BrokerId),
-    /// The original leader has not been healthy for `act.failback_after`.
+    /// The original leader has not been healthy for `act.failback_after`, or is slow.
     NotStable(BrokerId),
 }

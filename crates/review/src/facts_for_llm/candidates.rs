@@ -215,6 +215,9 @@ fn result_text(result: &CandidateResult) -> String {
     if score.shares_failed_rack == FailedRack::Failing {
         text.push_str(", several brokers of its rack are failing");
     }
+    if score.is_slow {
+        text.push_str(", answers slowly");
+    }
     if score.has_failed_recently {
         text.push_str(", has failed recently");
     }

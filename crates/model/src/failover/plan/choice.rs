@@ -104,6 +104,9 @@ pub struct Score {
     pub promotion: Promotion,
     pub shares_failed_rack: FailedRack,
     pub lag: Lag,
+    /// Whether the broker answers slowly, while most others do not.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_slow: bool,
     /// Whether the broker has failed a short time ago, and may well do so again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_failed_recently: bool,
@@ -143,7 +146,8 @@ impl Score {
     /// Among suspected brokers that do not lag, it is the one that Kafka would elect. Nothing shows
     /// which of them works, so any other choice could be worse than Kafka alone.
     pub fn key(&self, broker: BrokerId) -> impl Ord + use<> {
-        let suitability = if self.promotion == Promotion::LastResort {
+        let is_suspected = self.promotion == Promotion::LastResort;
+        let suitability = if is_suspected {
             (false, 0)
         } else {
             (self.has_failed_recently, self.weighted_permille)
@@ -151,6 +155,7 @@ impl Score {
         (
             self.standing(),
             self.lag,
+            self.is_slow && !is_suspected,
             self.promotion,
             suitability,
             self.position,

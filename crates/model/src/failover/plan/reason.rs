@@ -22,6 +22,7 @@ pub enum Drawback {
     /// `None` if its lag was not recorded.
     Behind(Option<LargestLag>),
     UnknownLogEnd,
+    Slow,
     /// Both were suspected, and the replica list has decided.
     AlsoSuspected,
     FailedRecently,
@@ -96,6 +97,8 @@ impl Reasons {
                 }
                 Lag::Unknown => Drawback::UnknownLogEnd,
             }
+        } else if loser.is_slow != winner.is_slow && !is_suspected(loser) {
+            Drawback::Slow
         } else if loser.promotion != winner.promotion {
             Drawback::Promotion(loser.promotion)
         } else if is_suspected(loser) {

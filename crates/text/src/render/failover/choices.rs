@@ -319,6 +319,7 @@ fn drawback_text(drawback: Drawback) -> String {
         }
         Drawback::FailingRack => "is in a rack in which several brokers were failing",
         Drawback::UnknownLogEnd => "had no log end from the present leader epoch",
+        Drawback::Slow => "answered slowly",
         Drawback::AlsoSuspected => "was suspected too, and comes later in the replica list",
         Drawback::FailedRecently => "had failed recently",
         Drawback::RackOfFailedBroker => "is in the rack of the failed broker",

@@ -355,7 +355,9 @@ fn restore_obstacle(obstacle: &RestoreObstacle, partitions: &str) -> String {
             format!("{broker} would lead {partitions}, but lags in the metadata log")
         }
         RestoreObstacle::NotStable(broker) => {
-            format!("{broker} would lead {partitions}, but has not been healthy for long enough")
+            format!(
+                "{broker} would lead {partitions}, but is slow or has not been healthy for long enough"
+            )
         }
     }
 }
