@@ -16,6 +16,7 @@ use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, ProbeError, Reachability,
 };
 use tanist_model::failover::snapshot::{ReceivedReport, Snapshot};
+use tanist_model::kafka::login::LoginFailure;
 
 /// A broker that pauses this often within some minutes will probably do so again.
 const LONG_PAUSES_MIN: u32 = 3;
@@ -472,6 +473,26 @@ pub(super) fn new_connection_error(
         return None;
     }
     errors.into_iter().max()
+}
+
+/// Returns why the broker refuses the login of a majority, on open connections or on new ones.
+pub fn login_failure(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<LoginFailure> {
+    let failures = broker_observations(broker, snapshot, policy).filter_map(|own| {
+        match (own.reachability, own.new_connection_error) {
+            (Reachability::Unknown(ProbeError::LoginFailed(failure)), _)
+            | (_, Some(ProbeError::LoginFailed(failure))) => Some(failure),
+            _ => None,
+        }
+    });
+
+    // In these cases, the node has not asked the broker.
+    let refusals = failures
+        .filter(|failure| !matches!(failure, LoginFailure::UnusableFile | LoginFailure::NoToken));
+    reached_by_majority(refusals, snapshot)
 }
 
 /// Returns whether clients still write to the broker. If any node sees growth, they do.

@@ -33,8 +33,9 @@ use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
-    BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
-    ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope, TopicSettings, TopologyReading,
+    BrokerSettings, CopiesReading, Fact, LOG_END_INTERVAL, LogDirsReading, LogEnd, Observation,
+    OffsetsReading, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope, TopicSettings,
+    TopologyReading,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
 use tanist_model::kafka::hidden::HiddenPartitions;
@@ -639,6 +640,37 @@ impl Readings {
             .values()
             .flat_map(|writes| writes.late_followers(now))
             .collect()
+    }
+
+    /// Returns whether the followers of a broker have got no record from it for a whole interval.
+    /// Internal topics do not count, because a broker also writes to them by itself.
+    ///
+    /// With `busy_until`, one of the partitions must have been busy until that time or later.
+    pub fn have_writes_stopped(&self, leader: BrokerId, busy_until: Option<Timestamp>) -> bool {
+        let Some(topology) = self.topology() else {
+            return false;
+        };
+
+        let mut logs = Vec::new();
+        for &follower in self.log_ends.keys().filter(|broker| **broker != leader) {
+            logs.extend(self.replicas_of(follower).filter(|log| {
+                let topic = topology.topics.get(&log.id.topic);
+                let is_copied = topology.partitions.get(&log.id).is_some_and(|partition| {
+                    partition.leader == Some(leader) && partition.isr.contains(&follower)
+                });
+                is_copied && topic.is_none_or(|topic| !topic.internal)
+            }));
+        }
+
+        let Some(read_at) = logs.iter().map(|log| log.requested_at).max() else {
+            return false;
+        };
+        let has_grown = logs.iter().any(|log| {
+            log.growth.grew_after.is_some()
+                && read_at.since(log.growth.still_since) < LOG_END_INTERVAL
+        });
+
+        !has_grown && busy_until.is_none_or(|at| logs.iter().any(|log| log.was_busy_until(at)))
     }
 
     /// Returns the newest reading of each replica of a broker.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::brokers::{
     connection_problem, is_still_slow_follower, outage_problem, pause_problems, recovered_problems,
-    slow_broker_problem,
+    refused_login_problem, slow_broker_problem,
 };
 use super::changes::{
     broken_rules, changes_with_loss, harmful_changes, held_changes, stopped_changes,
@@ -122,9 +122,12 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(tanist_problems(situation));
 
     // If clients cannot connect either, that alert contains the reasons.
+    let refusal = refused_login_problem(situation);
+    let concerns_clients = connections.is_some() || refusal.is_some();
     problems.extend(
-        login_problems(situation).filter(|problem| connections.is_none() || problem.key != LOGIN),
+        login_problems(situation).filter(|problem| !concerns_clients || problem.key != LOGIN),
     );
+    problems.extend(refusal);
     problems.extend(connections);
 
     problems.extend(harmful_changes(situation));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::log_dirs::full_disk;
 use super::partitions::{affected_partitions, stopped_in_other_alerts};
 use super::problem::{
-    AlertProblem, KAFKA_CONTROLLERS, OUT_OF_SYNC_MAX, Outages, PLANNED_UNDER_MIN_ISR_MAX,
+    AlertProblem, KAFKA_CONTROLLERS, LOGIN, OUT_OF_SYNC_MAX, Outages, PLANNED_UNDER_MIN_ISR_MAX,
     REPORTED_AFTER, Situation,
 };
 use crate::broker_views::fenced_but_running;
@@ -17,7 +17,7 @@ use tanist_failover::guard::gap_beyond_limit;
 use tanist_failover::plan::{held_by_throttle, is_all_restored};
 use tanist_failover::policy::Policy;
 use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
-use tanist_failover::votes::is_slower_than_most;
+use tanist_failover::votes::{is_slower_than_most, login_failure};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
@@ -39,7 +39,8 @@ use tanist_observe::readings::Readings;
 use tanist_observe::tight_throttles::{throttle_after_election, throttle_in_outage};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response,
-    controllers_down, new_connections_fail, outage, pauses, recovered, slow_brokers,
+    controllers_down, logins_refused, new_connections_fail, outage, pauses, recovered,
+    slow_brokers,
 };
 
 /// A failover by Tanist takes less than this.
@@ -54,6 +55,10 @@ const FAILURES_MAX: usize = 2;
 
 /// How long brokers may answer or copy slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
+
+/// The sessions of clients can end before a node logs in again. Writes that have stopped even
+/// earlier have another reason.
+const REFUSAL_NOTICED_WITHIN: Duration = Duration::from_mins(5);
 
 /// How long a reassignment may wait for a broker that is down.
 const STUCK_MAX: Duration = Duration::from_secs(40);
@@ -1011,6 +1016,50 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
         "connections",
         text,
         level,
+        PERSISTENT_AFTER,
+    ))
+}
+
+/// Describes brokers that refuse a login which others accept, if writes to them have stopped. Their
+/// clients are then probably refused too. Such a broker stays unknown, so only a person can act
+/// (invariant 5).
+pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        readings,
+        ..
+    } = situation;
+
+    let mut refusing = BTreeMap::new();
+    let mut is_accepted = false;
+    for &broker in snapshot.topology.brokers.keys() {
+        if let Some(failure) = login_failure(broker, snapshot, policy) {
+            refusing.insert(broker, failure);
+        } else {
+            is_accepted |= situation.health.of(broker).answers();
+        }
+    }
+
+    // The page stays until writes are seen again, also on a node that has never seen any.
+    let is_paged = state
+        .alerts
+        .get(LOGIN)
+        .is_some_and(|alert| alert.level == AlertLevel::Page);
+    let busy_until = (!is_paged).then(|| situation.now.minus(REFUSAL_NOTICED_WITHIN));
+    refusing.retain(|broker, _| {
+        !snapshot.constraints.maintenance.contains(broker)
+            && readings.have_writes_stopped(*broker, busy_until)
+    });
+    if refusing.is_empty() || !is_accepted {
+        return None;
+    }
+
+    Some(AlertProblem::new(
+        LOGIN,
+        logins_refused(&refusing),
+        AlertLevel::Page,
         PERSISTENT_AFTER,
     ))
 }

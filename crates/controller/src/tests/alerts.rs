@@ -1,5 +1,6 @@
 //! Which alerts follow from a situation, when they do, and which node sends them to people.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
@@ -247,6 +248,55 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
     world.peers_say("");
     world.commit_for_seconds(90);
     assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn refused_login_pages_if_writes_to_that_broker_have_stopped() {
+    let refused = "n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n";
+    let pages = |world: &World| {
+        let mut alerts = active(world);
+        alerts.retain(|alert| alert.starts_with("Page"));
+        alerts
+    };
+    let page = ["Page login: writes to b1 have stopped, and logins fail there"];
+    let all: BTreeSet<BrokerId> = (1..=3).map(BrokerId).collect();
+
+    let mut world = auto();
+    world.growing.clear();
+    world.peers_say(refused);
+    world.commit_for_seconds(30);
+    assert_eq!(pages(&world), [""; 0], "its partitions were always idle");
+
+    world.growing.clone_from(&all);
+    world.commit_for_seconds(30);
+    assert_eq!(pages(&world), [""; 0], "clients still write");
+
+    world.growing.clear();
+    world.commit_for_seconds(20);
+    assert_eq!(pages(&world), page);
+    world.commit_for_seconds(400);
+    assert_eq!(pages(&world), page);
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+
+    world.growing = all;
+    world.commit_for_seconds(10);
+    assert_eq!(pages(&world), [""; 0]);
+}
+
+#[test]
+fn login_that_all_brokers_refuse_blames_none_of_them() {
+    let mut world = auto();
+    world.growing = (1..=3).map(BrokerId).collect();
+    world.commit_for_seconds(30);
+
+    world.peers_say(
+        "n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n\
+         n2 sees b2 login-refused 60s\nn3 sees b2 login-refused 60s\n\
+         n2 sees b3 login-refused 60s\nn3 sees b3 login-refused 60s\n",
+    );
+    world.growing.clear();
+    world.commit_for_seconds(30);
+    assert!(!world.controller.state().alerts.contains_key("login"));
 }
 
 fn fill_disk(world: &mut World, percent: u64) {

@@ -36,6 +36,10 @@ pub struct BrokerLogEnds {
 /// stalls producers.
 pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
 
+/// A log is busy if each regular reading has shown it grow for this long. Its producers then pause
+/// for less than [`LOG_END_INTERVAL`], so a longer pause means that they have stopped.
+const BUSY_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2);
+
 /// The newest reading of one replica.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReplicaLogEnd {
@@ -74,6 +78,15 @@ impl ReplicaLogEnd {
         self.growth
             .grew_after
             .is_some_and(|grew_after| grew_after >= time)
+    }
+
+    /// Returns whether the log was busy until about this time, or later.
+    pub(crate) fn was_busy_until(&self, time: Timestamp) -> bool {
+        let growth = self.growth;
+        let recently = time.minus(BUSY_AFTER);
+
+        growth.still_since.since(growth.steady_since) >= BUSY_AFTER
+            && growth.grew_fast_after.is_some_and(|at| at >= recently)
     }
 
     /// Returns whether the replica has got records from the present leader of its partition after

@@ -35,10 +35,6 @@ const PROBES_MAX: u32 = 10;
 /// The same if a failover waits for [`ClientTraffic::Stopped`].
 const PROBES_UNTIL_STOPPED_MAX: u32 = 20;
 
-/// A log is busy if each regular reading has shown it grow for this long. Its producers then pause
-/// for less than [`LOG_END_INTERVAL`], so a longer pause means that they have stopped.
-const BUSY_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2);
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClientTrafficCheck {
     unreachable_at: Timestamp,
@@ -129,12 +125,8 @@ impl ClientTrafficCheck {
             return;
         }
 
-        let recently = self.unreachable_at.minus(BUSY_AFTER);
         self.was_busy = logs.any(|log| {
-            let growth = log.growth;
-            self.led_partitions.contains(&log.id)
-                && growth.still_since.since(growth.steady_since) >= BUSY_AFTER
-                && growth.grew_fast_after.is_some_and(|at| at >= recently)
+            self.led_partitions.contains(&log.id) && log.was_busy_until(self.unreachable_at)
         });
     }
 

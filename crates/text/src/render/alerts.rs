@@ -15,7 +15,9 @@ use tanist_model::operator::notification::Notification;
 use crate::{Text, text};
 
 pub use affected::AffectedPartitions;
-pub use brokers::{controllers_down, new_connections_fail, pauses, recovered, slow_brokers};
+pub use brokers::{
+    controllers_down, logins_refused, new_connections_fail, pauses, recovered, slow_brokers,
+};
 pub use changes::{
     broken_rule, change_with_loss, harmful_change, held_change, slow_copies, stopped_change,
     stopped_restart,

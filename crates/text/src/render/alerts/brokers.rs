@@ -1,4 +1,4 @@
-//! The texts of the alerts about brokers that pause, answer slowly, refuse new connections or have
+//! The texts of the alerts about brokers that pause, answer slowly, refuse logins or connections, or have
 //! recovered, and about Kafka's controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +106,29 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
             .map(Text::from)
             .collect(),
     )
+}
+
+/// Describes brokers that refuse a login which others accept, and get no more writes.
+pub fn logins_refused(brokers: &BTreeMap<BrokerId, LoginFailure>) -> AlertText {
+    let names = join_and(brokers.keys());
+    let reasons: BTreeSet<&str> = brokers.values().map(|failure| failure.name()).collect();
+
+    let title = format!("writes to {names} have stopped, and logins fail there");
+    let details = vec![
+        text!(
+            "Tanist cannot log in to {names} ({}), but other brokers accept the same login. \
+             Clients are probably refused too.",
+            join_and(reasons)
+        ),
+        "Tanist starts no failover, because a failed login does not prove that a broker has \
+         failed."
+            .into(),
+        text!(
+            "Look for the reason in the log of {names}. Compare the users, the certificates and \
+             the keys of the identity provider with those of the other brokers."
+        ),
+    ];
+    AlertText::new(title, details)
 }
 
 /// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether
