@@ -157,7 +157,7 @@ impl BrokerConnection {
             client_traffic,
             new_connection_error: self.new_connection_error(),
             long_pauses: self.long_pauses(now),
-            slow_answers: self.slow_answers(),
+            slow_answers: self.slow_answers(now),
             is_too_slow_for_plans: self.usual_response_time + self.muted_for > ROUND_TRIP_MAX,
             is_catching_up: self.is_catching_up,
             failed_while_active: self.failed_while_active,
@@ -207,12 +207,16 @@ impl BrokerConnection {
     }
 
     /// Returns how long answers take, if the broker answers and clients notice the delay.
-    fn slow_answers(&self) -> Option<Duration> {
+    fn slow_answers(&self, now: Timestamp) -> Option<Duration> {
         let units = self.usual_response_time.as_millis() / SLOW_ANSWER_UNIT.as_millis();
-        let answers = matches!(
-            self.reachability,
-            Reachability::Reachable | Reachability::Late | Reachability::Recovering
-        );
+        let answers = match self.reachability {
+            Reachability::Reachable | Reachability::Late | Reachability::Recovering => true,
+            // Each answer of a very slow broker can come after the timeout.
+            Reachability::TimedOut => self
+                .answered_at
+                .is_some_and(|at| now.since(at) < self.usual_response_time * 2),
+            Reachability::Refused | Reachability::Closed | Reachability::Unknown(_) => false,
+        };
         let is_slow = answers && units > 0;
         is_slow.then(|| SLOW_ANSWER_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
     }

@@ -591,6 +591,24 @@ fn slow_answers_are_reported_in_steps_of_half_a_second() {
 }
 
 #[test]
+fn broker_that_needs_seconds_for_each_answer_is_slow() {
+    let mut story = Story::healthy();
+    let took = 7000;
+    for sent in (0..10).map(|answer| answer * took) {
+        for later in (50..took).step_by(50) {
+            story.tick(sent + later);
+        }
+        story.fact(at(sent + took), answered(1, at(sent)));
+    }
+    assert_eq!(story.sees(70_000).long_pauses, 1, "only the first answer");
+
+    story.tick(73_500);
+    assert_eq!(story.reachability(), Reachability::TimedOut);
+    assert!(story.sees(76_000).slow_answers.is_some());
+    assert_eq!(story.sees(90_000).slow_answers, None, "now it hangs");
+}
+
+#[test]
 fn broker_that_accepts_no_new_connections_still_counts_as_reachable() {
     let mut story = Story::healthy();
     let new_connection = |error: Option<ProbeError>| Fact::NewConnection {
