@@ -2,9 +2,10 @@
 //! stop? `tanist why`, the incident's page and its report all begin with these answers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use tanist_model::answer::incident::{
-    AcksOneLoss, IncidentReport, IncidentResponse, IncidentSummary, Leaders, Replacement,
+    AcksOneLoss, IncidentReport, IncidentResponse, IncidentSummary, Leaders, Losses, Replacement,
 };
 use tanist_model::audit::record::Resolution;
 use tanist_model::audit::write_outage::WriteStop;
@@ -36,7 +37,7 @@ impl FirstAnswers {
         let doubt = summary.doubt().map(review_lines).unwrap_or_default();
         Self {
             leaders: leaders_text(&summary.report, &summary.leaders, names),
-            losses: losses_text(&summary.report, names),
+            losses: losses_text(&summary.report.losses, summary.report.broker, names),
             downtime: downtime_text(summary),
             doubt: doubt.into_iter().next(),
         }
@@ -197,9 +198,8 @@ fn without_takeover(report: &IncidentReport, leaders: &Leaders, names: &TopicNam
     }
 }
 
-pub(super) fn losses_text(report: &IncidentReport, names: &TopicNames) -> String {
-    let broker = report.broker;
-    let losses = &report.losses;
+/// Answers "Records lost?". `broker` names the one that has failed.
+pub(super) fn losses_text(losses: &Losses, broker: impl Display, names: &TopicNames) -> String {
     let alerted = losses
         .alert
         .as_ref()

@@ -573,34 +573,46 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
     text
 }
 
-/// Names each incident with a known loss, and sums up the others.
+/// Answers "Records lost?" for each incident, in the words of `why`. Incidents without a known loss
+/// share a line if their answers differ only in the broker.
 fn losses(failures: &[IncidentReport]) -> Vec<String> {
     // The newest failure of an incident has all its losses.
     let mut seen = BTreeSet::new();
-    let incidents = failures.iter().filter(|failure| seen.insert(failure.id));
-    let (lossy, others): (Vec<_>, Vec<_>) = incidents.partition(|one| one.losses.are_known());
+    let mut groups: Vec<Vec<&IncidentReport>> = Vec::new();
+    for one in failures.iter().filter(|failure| seen.insert(failure.id)) {
+        let alike = groups.iter_mut().find(|group| {
+            group
+                .first()
+                .is_some_and(|first| first.losses == one.losses)
+        });
+        match alike {
+            Some(group) if !one.losses.are_known() => group.push(one),
+            _ => groups.push(vec![one]),
+        }
+    }
 
+    let names = &TopicNames::default();
     let mut lines = Vec::new();
-    for one in &lossy {
-        lines.push(format!(
-            "Records lost in {}? {}",
-            one.id,
-            losses_text(one, &TopicNames::default())
-        ));
-    }
-    if lossy.len() > 1 {
-        lines.push("Incidents that overlap can name the same loss.".to_owned());
-    }
-    if !others.is_empty() {
-        let which = if lossy.is_empty() {
-            "these"
-        } else {
-            "the other"
+    for group in &groups {
+        let answer = match group.as_slice() {
+            [] => continue,
+            [one] => losses_text(&one.losses, one.broker, names),
+            [first, ..] => format!(
+                "In each: {}",
+                losses_text(&first.losses, "the failed broker", names)
+            ),
         };
-        lines.push(format!(
-            "Records lost in {which} incidents? Tanist has recorded no loss. With acks=1, any \
-             that only a replaced leader had are lost; their number is not known."
-        ));
+        let ids = join_and(group.iter().map(|one| one.id));
+        lines.push(format!("Records lost in {ids}? {answer}"));
+    }
+
+    // Recoveries and the alert about lost records belong to no single broker.
+    let with_shared_loss = groups
+        .iter()
+        .flatten()
+        .filter(|one| one.losses.recovery.is_some() || one.losses.alert.is_some());
+    if with_shared_loss.count() > 1 {
+        lines.push("Incidents that overlap can name the same loss.".to_owned());
     }
     lines.push(OTHER_LOSSES.to_owned());
     lines

@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use tanist_model::answer::incident::{AcksOneLoss, Takeovers};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -56,7 +57,7 @@ pub(in crate::render) fn takeover_sentences(
 /// Says what the replacement of a broker has cost producers with acks=1.
 pub(in crate::render) fn acks_one_text(
     loss: &AcksOneLoss,
-    broker: BrokerId,
+    broker: impl Display,
     names: &TopicNames,
 ) -> String {
     match (&loss.deleted, loss.records_given_up) {
