@@ -161,7 +161,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
             if let Some(followers) = blocking_followers {
                 text.push(&line(text!(
                     "Warning: {}",
-                    sentences::blocking_followers(followers)
+                    sentences::reason_for_approval(followers)
                 )));
             }
             text

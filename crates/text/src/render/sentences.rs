@@ -23,8 +23,8 @@ pub(super) use candidates::{
 };
 pub(super) use findings::{diagnosis, evidence, finding, gray_vote, unreachable_votes};
 pub(super) use obstacles::{
-    SINGLE_NODE, blocking_followers, brokers_too_slow, copy_obstacle, objection, objections,
-    people, ruling,
+    GAP_GROWS, SINGLE_NODE, blocking_followers, brokers_too_slow, copy_obstacle, objection,
+    objections, people, reason_for_approval, ruling,
 };
 pub(super) use outcomes::step_status;
 pub(super) use plans::{action, origin, plan_in_short, risk, when};

@@ -614,8 +614,9 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         }
         Response::AwaitsApproval(plan, records @ 1..) => text!(
             "Another leader would delete at least {} that followers have not copied. Producers \
-             with acks=1 do not send them again. A plan waits for your approval: {}",
+             with acks=1 do not send them again. The number {}. A plan waits for your approval: {}",
             count_text(*records, "record"),
+            sentences::GAP_GROWS,
             actions::show_plan(plan)
         ),
         Response::Doubted { plan, doubt } => text!(
@@ -625,7 +626,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         ),
         Response::WouldBlockWrites(plan, followers) => text!(
             "{}. A plan waits for your approval: {}",
-            capitalized(&sentences::blocking_followers(followers)),
+            capitalized(&sentences::reason_for_approval(followers)),
             actions::show_plan(plan)
         ),
         Response::TrialMayDeleteRecords(plan) => text!(

@@ -370,6 +370,10 @@ pub(in crate::render) fn brokers_too_slow() -> String {
     )
 }
 
+/// What becomes of a number of uncopied records while its plan waits.
+pub(in crate::render) const GAP_GROWS: &str =
+    "grows while producers write more than the followers copy";
+
 /// Says why new leaders would do harm, and what helps. Has no final full stop.
 pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> String {
     let brokers = join_and(&followers.brokers);
@@ -398,6 +402,17 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
         "after an election, acks=all writes could stop, because {}: {advice}",
         copy_obstacle(followers)
     )
+}
+
+/// Like [`blocking_followers`], for a plan that waits for an approval. The person who approves it
+/// can delete many more records than the plan has counted.
+pub(in crate::render) fn reason_for_approval(followers: &BlockingFollowers) -> String {
+    let reason = blocking_followers(followers);
+    if followers.cause == CopyObstacle::Gap {
+        format!("{reason}. That number is from the time of the plan, and {GAP_GROWS}")
+    } else {
+        reason
+    }
 }
 
 /// Says why followers cannot copy.
@@ -444,7 +459,7 @@ pub(in crate::render) fn ruling(ruling: &GuardRuling) -> String {
             blocking_followers: followers,
         } => {
             let reason = match followers {
-                Some(followers) => format!(". {}", capitalized(&blocking_followers(followers))),
+                Some(followers) => format!(". {}", capitalized(&reason_for_approval(followers))),
                 None => String::new(),
             };
             format!(

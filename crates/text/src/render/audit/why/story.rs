@@ -286,7 +286,7 @@ fn present_state(summary: &IncidentSummary<'_>, names: &TopicNames) -> Text {
         Some(Wait::Approval(decision)) => match decision.blocking_followers() {
             Some(followers) => text!(
                 "{}. A plan waits for approval: {}",
-                sentences::blocking_followers(followers),
+                sentences::reason_for_approval(followers),
                 actions::list_plans()
             ),
             None => text!("a plan waits for approval: {}", actions::list_plans()),
