@@ -820,6 +820,7 @@ impl PlanExecution {
             timeline: self.timeline.clone(),
             open_requests: self.open_requests.clone(),
             deleted: self.loss_count.deleted(),
+            deleted_of_also_failed: self.loss_count.deleted_of_also_failed(&self.plan),
             excess_records: self.gap_budget.used(),
         })
     }

@@ -421,6 +421,13 @@ impl Leader {
         {
             let takeovers = self.takeovers.entry(incident).or_default();
             takeovers.note_own_plan(broker, &intent.plan, &outcome);
+
+            for (id, _) in &notes {
+                if let Some(other) = context.state.broker_of(*id) {
+                    let takeovers = self.takeovers.entry(*id).or_default();
+                    takeovers.note_other_plan(other, &intent.plan, &outcome);
+                }
+            }
         }
 
         self.records

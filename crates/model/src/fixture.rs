@@ -456,6 +456,7 @@ fn outcome() -> Outcome {
 
     Outcome {
         deleted: None,
+        deleted_of_also_failed: BTreeMap::new(),
         excess_records: 0,
         plan: PLAN,
         steps: vec![done(

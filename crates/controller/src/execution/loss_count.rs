@@ -10,9 +10,10 @@ use crate::event::Effect;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::failover::observation::ProbeRequest;
 use tanist_model::failover::outcome::StepStatus;
-use tanist_model::failover::plan::{RecordsAtRisk, Step};
+use tanist_model::failover::plan::{Plan, RecordsAtRisk, Step};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
+use tanist_model::kafka::topology::PartitionSet;
 use tanist_observe::readings::Readings;
 
 #[derive(Debug, Default)]
@@ -112,9 +113,31 @@ impl LossCount {
     }
 
     pub(super) fn deleted(&self) -> Option<RecordsAtRisk> {
-        (!self.deleted.is_empty()).then(|| RecordsAtRisk {
-            partitions: self.deleted.keys().copied().collect(),
-            records: Some(self.deleted.values().copied().fold(0, u64::saturating_add)),
+        self.deleted_in(self.deleted.keys().copied().collect())
+    }
+
+    /// Returns the share of each further broker that the plan has replaced.
+    pub(super) fn deleted_of_also_failed(&self, plan: &Plan) -> BTreeMap<BrokerId, RecordsAtRisk> {
+        let mut shares = BTreeMap::new();
+        for &broker in plan.also_failed.keys() {
+            let led = plan
+                .elections()
+                .filter(|moved| moved.leader == Some(broker))
+                .flat_map(|moved| moved.partitions.iter());
+            let with_loss = led.filter(|id| self.deleted.contains_key(id)).collect();
+            if let Some(loss) = self.deleted_in(with_loss) {
+                shares.insert(broker, loss);
+            }
+        }
+        shares
+    }
+
+    fn deleted_in(&self, partitions: PartitionSet) -> Option<RecordsAtRisk> {
+        let counts = partitions.iter().filter_map(|id| self.deleted.get(&id));
+        let records = counts.copied().reduce(u64::saturating_add)?;
+        Some(RecordsAtRisk {
+            partitions,
+            records: Some(records),
         })
     }
 }

@@ -279,6 +279,7 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
     let open_requests = possible_requests(plan, topology);
     let mut outcome = Outcome {
         deleted: None,
+        deleted_of_also_failed: BTreeMap::new(),
         excess_records: 0,
         plan: digest,
         status: outcome_status(&steps),

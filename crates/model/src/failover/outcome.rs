@@ -1,6 +1,6 @@
 //! The result of a plan: what became of each step, and when each stage of the failover was reached.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -26,6 +26,9 @@ pub struct Outcome {
     /// What its elections have deleted at least. `None` if the readings show nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted: Option<RecordsAtRisk>,
+    /// The part of `deleted` in the partitions that each broker of [`Plan::also_failed`] led.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted_of_also_failed: BTreeMap<BrokerId, RecordsAtRisk>,
     /// How much its elections have used of
     /// [`EXCESS_RECORDS_MAX`](crate::failover::gap::EXCESS_RECORDS_MAX).
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
@@ -47,6 +50,23 @@ impl Outcome {
             .as_ref()
             .and_then(|loss| loss.records)
             .unwrap_or(0)
+    }
+
+    /// Returns the part of [`Self::deleted`] that counts for the incident which has the plan.
+    pub fn deleted_in_own_incident(&self) -> Option<RecordsAtRisk> {
+        let all = self.deleted.as_ref()?;
+        let others = self.deleted_of_also_failed.values();
+        let of_others: u64 = others.clone().filter_map(|loss| loss.records).sum();
+        let partitions: PartitionSet = all
+            .partitions
+            .iter()
+            .filter(|id| others.clone().all(|loss| !loss.partitions.contains(id)))
+            .collect();
+
+        (!partitions.is_empty()).then(|| RecordsAtRisk {
+            partitions,
+            records: all.records.map(|records| records.saturating_sub(of_others)),
+        })
     }
 
     /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused

@@ -177,7 +177,7 @@ impl<'a> History<'a> {
         if is_own {
             takeovers.note_own_plan(broker, plan, outcome);
         } else {
-            takeovers.note_elections(broker, plan, outcome);
+            takeovers.note_other_plan(broker, plan, outcome);
         }
 
         // The metadata can show an election before the outcome of its plan is recorded.

@@ -50,12 +50,20 @@ impl Takeovers {
         }
 
         self.note_elections(broker, plan, outcome);
-        if let Some(loss) = &outcome.deleted {
+        if let Some(loss) = outcome.deleted_in_own_incident() {
+            self.loss.note_deleted(&loss);
+        }
+    }
+
+    /// Adds a plan from another incident. It can have replaced `broker` too.
+    pub fn note_other_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+        self.note_elections(broker, plan, outcome);
+        if let Some(loss) = outcome.deleted_of_also_failed.get(&broker) {
             self.loss.note_deleted(loss);
         }
     }
 
-    pub(super) fn note_elections(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+    fn note_elections(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
         let is_failover = plan.failed_brokers().any(|(failed, _)| failed == broker);
         let mut taken = BTreeMap::new();
         for (id, from, to) in elections(plan, outcome) {

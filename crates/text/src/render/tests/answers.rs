@@ -280,6 +280,7 @@ fn refused_step_says_how_to_get_the_missing_right() {
 
     let denied = Outcome {
         deleted: None,
+        deleted_of_also_failed: BTreeMap::new(),
         excess_records: 0,
         plan: PLAN,
         steps,
