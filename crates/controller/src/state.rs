@@ -56,7 +56,7 @@ use tanist_model::settings::mode::Mode;
 use super::event::CommittedRecord;
 use brokers::ImpossibleTransition;
 pub(super) use brokers::{is_attempt, returns_leadership};
-pub use incidents::{Incident, Symptoms};
+pub use incidents::{FailbackLoss, Incident, Symptoms};
 pub use parts::{
     Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, UnappliedEntry, WithdrawnPlan,
 };
@@ -136,6 +136,9 @@ pub struct State {
     /// The alerts that people still have about brokers whose incident is closed. If such a broker
     /// fails again, they get no new alert.
     pub alerts_of_recovered: BTreeMap<BrokerId, IncidentId>,
+    /// What recent failbacks have deleted, also if their incidents are closed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failback_losses: BTreeMap<IncidentId, FailbackLoss>,
     /// The nodes whose audit log was damaged, and when they rebuilt it.
     pub rebuilt_audit_logs: BTreeMap<NodeId, LogTime>,
     /// The ranges of records that the audit log does not store, oldest first.
@@ -531,6 +534,7 @@ impl State {
         let now = self.last_record_at;
         self.maintenance
             .retain(|_, maintenance| now < maintenance.until);
+        self.failback_losses.retain(|_, loss| now < loss.told_until);
         self.drop_empty_broker_records(now);
     }
 
@@ -688,6 +692,10 @@ impl State {
         let plan = &intent.plan;
         if let Origin::Change { change, stage, .. } = plan.origin {
             return self.finish_change_step(at, change, stage, plan, outcome);
+        }
+
+        if returns_leadership(&plan.origin) {
+            self.note_failback_loss(intent.incident, outcome.deleted_records(), at);
         }
 
         for id in self.incidents_of(&intent) {

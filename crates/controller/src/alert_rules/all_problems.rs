@@ -10,8 +10,8 @@ use super::brokers::{
     refused_login_problem, slow_broker_problem,
 };
 use super::changes::{
-    broken_rules, changes_with_loss, harmful_changes, held_changes, stopped_changes,
-    throttle_problem,
+    broken_rules, changes_with_loss, failbacks_with_loss, harmful_changes, held_changes,
+    stopped_changes, throttle_problem,
 };
 use super::log_dirs::{FailedLogDirs, full_disk_problems};
 use super::partitions::{
@@ -134,6 +134,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(stopped_changes(situation));
     problems.extend(held_changes(situation));
     problems.extend(changes_with_loss(situation));
+    problems.extend(failbacks_with_loss(situation));
     problems.extend(broken_rules(situation));
     if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status)
     {

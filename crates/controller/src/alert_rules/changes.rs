@@ -14,7 +14,8 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::throttled_copies::throttled_copies;
 use tanist_text::render::alerts::{
-    broken_rule, change_with_loss, harmful_change, held_change, slow_copies, stopped_change,
+    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change, slow_copies,
+    stopped_change,
 };
 
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
@@ -173,6 +174,22 @@ pub(super) fn changes_with_loss(situation: Situation<'_>) -> impl Iterator<Item 
             AlertProblem::new(
                 format!("loss-{id}"),
                 change_with_loss(*id, change.deleted_records),
+                AlertLevel::Information,
+                Duration::ZERO,
+            )
+        })
+}
+
+/// The same for failbacks. Their incident ends with them, and may never have had an alert.
+pub(super) fn failbacks_with_loss(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
+    let now = situation.snapshot.taken_at;
+    let losses = situation.state.failback_losses.iter();
+    losses
+        .filter(move |(_, loss)| now < loss.told_until)
+        .map(|(id, loss)| {
+            AlertProblem::new(
+                format!("loss-{id}"),
+                failback_with_loss(*id, loss.broker, loss.records),
                 AlertLevel::Information,
                 Duration::ZERO,
             )

@@ -24,6 +24,9 @@ use tanist_model::failover::review::Review;
 /// Tanist finds brokers that fail at the same moment within this time, also if one is only silent.
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);
 
+/// For how long people hear about the loss of a failback: as long as about that of a change.
+const LOSS_TOLD_FOR: Duration = Duration::from_hours(2);
+
 /// What people are told about the newest failure of a broker. Its cause is in the broker's record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Incident {
@@ -48,6 +51,14 @@ pub struct Incident {
     pub inaction: Option<Inaction>,
     /// The review according to which its failover breaks a house rule.
     pub broken_rule: Option<Box<Review>>,
+}
+
+/// How many records the failbacks of one incident have deleted at least.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FailbackLoss {
+    pub broker: BrokerId,
+    pub records: u64,
+    pub told_until: LogTime,
 }
 
 /// What the nodes saw when they last classified a failure.
@@ -170,6 +181,20 @@ impl State {
     ) {
         if let Some(incident) = id.and_then(|id| self.incidents.get_mut(&id)) {
             change(incident);
+        }
+    }
+
+    pub(super) fn note_failback_loss(&mut self, id: IncidentId, records: u64, at: LogTime) {
+        if records > 0
+            && let Some(broker) = self.broker_of(id)
+        {
+            let earlier = self.failback_losses.get(&id).map_or(0, |loss| loss.records);
+            let loss = FailbackLoss {
+                broker,
+                records: records.saturating_add(earlier),
+                told_until: at.plus(LOSS_TOLD_FOR),
+            };
+            self.failback_losses.insert(id, loss);
         }
     }
 

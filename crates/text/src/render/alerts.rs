@@ -19,8 +19,8 @@ pub use brokers::{
     controllers_down, logins_refused, new_connections_fail, pauses, recovered, slow_brokers,
 };
 pub use changes::{
-    broken_rule, change_with_loss, harmful_change, held_change, slow_copies, stopped_change,
-    stopped_restart,
+    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change, slow_copies,
+    stopped_change, stopped_restart,
 };
 pub use listing::{alert_log_line, open_alerts};
 pub use outages::{

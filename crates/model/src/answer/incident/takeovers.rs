@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{BrokerId, PartitionId};
 use crate::failover::outcome::{Outcome, StepStatus};
-use crate::failover::plan::{Plan, Reasons, RecordsAtRisk, WinReason};
+use crate::failover::plan::{Origin, Plan, Reasons, RecordsAtRisk, WinReason};
 use crate::kafka::topology::{PartitionSet, Topology};
 
 /// What Tanist's plans have done to the partitions of one failed broker. The Raft leader keeps this
@@ -24,16 +24,24 @@ pub struct Takeovers {
 /// What plans have counted. Records that only the failed broker had are lost in addition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AcksOneLoss {
-    /// What the failovers and failbacks have deleted together.
+    /// What the failovers have deleted at least. `None` does not mean that nothing is lost.
     pub deleted: Option<RecordsAtRisk>,
+    /// The same for the failbacks, including those that a person has asked for.
+    #[serde(default)]
+    pub deleted_by_failback: Option<RecordsAtRisk>,
     /// Records that a follower had, but not the new leader.
     pub records_given_up: u64,
 }
 
 impl AcksOneLoss {
-    fn note_deleted(&mut self, loss: &RecordsAtRisk) {
-        let all = [self.deleted.as_ref(), Some(loss)].into_iter().flatten();
-        self.deleted = Some(RecordsAtRisk {
+    fn note_deleted(&mut self, plan: &Plan, loss: &RecordsAtRisk) {
+        let sum = match plan.origin {
+            Origin::Failback { .. } | Origin::Undo { .. } => &mut self.deleted_by_failback,
+            _ => &mut self.deleted,
+        };
+
+        let all = [sum.as_ref(), Some(loss)].into_iter().flatten();
+        *sum = Some(RecordsAtRisk {
             partitions: all.clone().flat_map(|one| one.partitions.iter()).collect(),
             records: all
                 .filter_map(|one| one.records)
@@ -51,7 +59,7 @@ impl Takeovers {
 
         self.note_elections(broker, plan, outcome);
         if let Some(loss) = outcome.deleted_in_own_incident() {
-            self.loss.note_deleted(&loss);
+            self.loss.note_deleted(plan, &loss);
         }
     }
 
@@ -59,7 +67,7 @@ impl Takeovers {
     pub fn note_other_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
         self.note_elections(broker, plan, outcome);
         if let Some(loss) = outcome.deleted_of_also_failed.get(&broker) {
-            self.loss.note_deleted(loss);
+            self.loss.note_deleted(plan, loss);
         }
     }
 
@@ -106,6 +114,7 @@ impl Takeovers {
             .loss
             .deleted
             .iter()
+            .chain(&self.loss.deleted_by_failback)
             .flat_map(|loss| loss.partitions.iter());
         self.chosen.keys().copied().chain(with_loss).collect()
     }

@@ -86,6 +86,17 @@ pub fn change_with_loss(change: ChangeId, records: u64) -> AlertText {
     )
 }
 
+/// Describes a failback to a broker that lacked at least this many records.
+pub fn failback_with_loss(incident: IncidentId, broker: BrokerId, records: u64) -> AlertText {
+    AlertText::new(
+        format!(
+            "the failback to {broker} has moved leaders{}",
+            sentences::deleted_suffix(records)
+        ),
+        vec![text!("Details: {}", actions::why(incident))],
+    )
+}
+
 /// Describes an approved change that has ended too early.
 /// `new_plan` is its replacement, while that waits for an approval.
 pub fn stopped_change(

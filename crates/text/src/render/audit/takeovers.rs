@@ -60,7 +60,7 @@ pub(in crate::render) fn acks_one_text(
     broker: impl Display,
     names: &TopicNames,
 ) -> String {
-    match (&loss.deleted, loss.records_given_up) {
+    let mut text = match (&loss.deleted, loss.records_given_up) {
         (Some(deleted), _) => format!(
             "acks=1: {}. It is not known whether any were acknowledged.",
             sentences::deleted_records(deleted, names)
@@ -70,7 +70,15 @@ pub(in crate::render) fn acks_one_text(
             "acks=1: up to {} that another follower had, and any that only {broker} had.",
             count_text(given_up, "record")
         ),
+    };
+
+    if let Some(deleted) = &loss.deleted_by_failback {
+        text.push_str(&format!(
+            " In the failback, {}, which Kafka may have acknowledged.",
+            sentences::deleted_records(deleted, names)
+        ));
     }
+    text
 }
 
 pub(super) fn took_over(taken: &[(PartitionId, BrokerId)], names: &TopicNames) -> String {
