@@ -334,8 +334,13 @@ fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<Parti
         PlanningResult::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected))
     );
     let is_follower = evaluated.finding.kind == FindingKind::SlowFollower;
-    let outage = snapshot.outage(broker);
-    if !is_over || is_follower || outage.is_none_or(|outage| !outage.moved_away.is_empty()) {
+    let Some(outage) = snapshot.outage(broker) else {
+        return Vec::new();
+    };
+
+    // After a failover by Tanist, only a fence can have moved further partitions.
+    let has_tanist_moved_all = !outage.moved_away.is_empty() && snapshot.topology.is_active(broker);
+    if !is_over || is_follower || has_tanist_moved_all {
         return Vec::new();
     }
 

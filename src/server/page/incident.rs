@@ -294,7 +294,7 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
             "Calculated for a session timeout of {} s.",
             session_timeout.as_secs_f64()
         ),
-        Outage::Measured(_) => "Measured, because Tanist did not act.".to_owned(),
+        Outage::Measured(_) => "Measured, because Tanist did not end the outage.".to_owned(),
         Outage::UntilRepaired => "Clients wait until the broker is repaired.".to_owned(),
     };
     let width = alone

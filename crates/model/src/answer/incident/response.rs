@@ -6,6 +6,7 @@ use super::{IncidentResponse, Intervention, InterventionKind};
 use crate::audit::record::{Body, Record};
 use crate::basics::ids::BrokerId;
 use crate::basics::input::Reason;
+use crate::basics::time::millis;
 use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use crate::failover::finding_kind::FindingKind;
 use crate::failover::outcome::{JointFailover, Outcome};
@@ -55,6 +56,29 @@ fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
     } else {
         before
     }
+}
+
+/// Returns whether the only outage of a failure has ended when Kafka fenced the broker.
+pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&Record]) -> bool {
+    // The decision and the end of the outage can come from two readings of the metadata.
+    const APART_MAX_MS: u64 = 1_000;
+
+    let mut ends = records.iter().filter_map(|record| match &record.body {
+        Body::WriteOutage(outage) => Some(record.at.0.saturating_sub(millis(outage.ended_ago?))),
+        _ => None,
+    });
+    let (Some(ended_at_ms), None) = (ends.next(), ends.next()) else {
+        return false;
+    };
+
+    // If Tanist has done all the work, it has nothing left to do long before the fence.
+    let Some(replaced) = records.iter().find(|record| shows_leaders_replaced(record)) else {
+        return false;
+    };
+
+    replaced.at.0.abs_diff(ended_at_ms) <= APART_MAX_MS
+        && decision_of(&replaced.body)
+            .is_some_and(|decision| !decision.snapshot.topology.is_active(broker))
 }
 
 pub(super) fn interventions(records: &[&Record]) -> Vec<Intervention> {

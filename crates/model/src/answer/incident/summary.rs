@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::leaders::{self, Leaders, PresentLeaders};
-use super::response::{decision_of, failover_plans, interventions, response};
-use super::{IncidentEnd, IncidentReport};
+use super::response::{
+    decision_of, failover_plans, has_fence_ended_outage, interventions, response,
+};
+use super::{IncidentEnd, IncidentReport, IncidentResponse};
 use crate::audit::cost::CostMeter;
 use crate::audit::record::{Body, Record, Resolution, finding_of};
 use crate::audit::write_outage::WriteStop;
@@ -14,6 +16,7 @@ use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use crate::failover::finding::Finding;
 use crate::failover::finding_kind::FindingKind;
 use crate::failover::outcome::Outcome;
+use crate::failover::outlook::Outage;
 use crate::failover::review::Review;
 use crate::failover::ruling::Objection;
 
@@ -126,6 +129,17 @@ impl<'a> IncidentSummary<'a> {
             _ => None,
         });
         let response = response(&own);
+
+        // If Tanist has left partitions to Kafka, the records show what Kafka's failover took.
+        // A calculation beside that would be a second figure for the same thing.
+        if let Some(cost) = &mut cost
+            && matches!(response, IncidentResponse::MovedLeadership { .. })
+            && matches!(cost.kafka_alone, Some(Outage::About(_)))
+            && has_fence_ended_outage(opened.broker, &own)
+        {
+            cost.kafka_alone = cost.writes.definite().map(Outage::Measured);
+        }
+
         let failure = leaders::Failure {
             id,
             broker: opened.broker,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::answer::incident::IncidentReport;
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
 use tanist_model::audit::cost::Cost;
 use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
 use tanist_model::failover::outlook::Outage;
@@ -113,6 +113,11 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
     };
 
     let mut notes = Vec::from_iter(approval_text(cost.approval));
+    if matches!(report.response, IncidentResponse::MovedLeadership { .. })
+        && matches!(cost.kafka_alone, Some(Outage::Measured(_)))
+    {
+        notes.push("the last partitions waited for Kafka's own failover".to_owned());
+    }
     if !report.other_brokers.is_empty() {
         notes.push(format!(
             "these partitions also waited for {}",

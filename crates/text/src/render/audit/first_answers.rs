@@ -68,8 +68,16 @@ fn leaders_text(report: &IncidentReport, leaders: &Leaders, names: &TopicNames) 
         }
     } else {
         sentences.extend(takeover_sentences(&leaders.takeovers, broker, names));
+        let by_others = Vec::from_iter(leaders.elected_by_others.clone());
+        if !by_others.is_empty() {
+            sentences.push(format!(
+                "{} without a confirmed failover by Tanist.",
+                took_over(&by_others, names)
+            ));
+        }
+
         let led = usize::try_from(report.partitions_led).unwrap_or(usize::MAX);
-        if let left @ 1.. = led.saturating_sub(chosen.len()) {
+        if let left @ 1.. = led.saturating_sub(chosen.len() + by_others.len()) {
             sentences.push(format!(
                 "Tanist has not moved {}.",
                 count_text(left, "other partition")
@@ -95,7 +103,10 @@ fn since_failover(
 ) -> Option<String> {
     let chosen = &leaders.takeovers.chosen;
     let last_elected = &leaders.takeovers.last_elected;
-    let first_leader = |id: &PartitionId| chosen.get(id).map(|(leader, _)| *leader);
+    let first_leader = |id: &PartitionId| match chosen.get(id) {
+        Some((leader, _)) => Some(*leader),
+        None => leaders.elected_by_others.get(id).copied(),
+    };
     let is_restored = report
         .end
         .is_some_and(|end| matches!(end.resolution, Resolution::FailedBack | Resolution::Undone));
