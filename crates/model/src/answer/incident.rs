@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::audit::cost::Cost;
 use crate::audit::record::{Body, Record, Resolution};
 use crate::audit::write_outage::{Unseen, WriteStop};
-use crate::basics::ids::{BrokerId, IncidentId, Person};
+use crate::basics::ids::{BrokerId, IncidentId, Person, TopicId};
 use crate::basics::input::Reason;
 use crate::basics::moment::Period;
 use crate::basics::time::Millis;
@@ -155,6 +155,37 @@ pub struct IncidentReport {
     pub unseen: BTreeSet<Unseen>,
     /// What people did, oldest first.
     pub interventions: Vec<Intervention>,
+}
+
+/// What `why` says about the last failure of an incident, for programs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExplainedIncident {
+    /// As in the answer of `report`. `losses` has the loss, and `cost.writes` the duration.
+    pub report: IncidentReport,
+    /// Who took over from the broker, as far as records show it. Others can lead by now.
+    pub new_leaders: Vec<Successor>,
+    /// The names of the topics in which the broker led partitions.
+    pub topics: BTreeMap<TopicId, String>,
+}
+
+/// A broker that has taken over partitions from a failed one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Successor {
+    pub broker: BrokerId,
+    /// Otherwise, it was usually Kafka's own failover.
+    pub is_elected_by_tanist: bool,
+    /// The numbers of the partitions, by the name of their topic.
+    pub partitions: BTreeMap<String, Vec<i32>>,
+}
+
+impl From<&IncidentSummary<'_>> for ExplainedIncident {
+    fn from(summary: &IncidentSummary<'_>) -> Self {
+        Self {
+            report: summary.report.clone(),
+            new_leaders: summary.leaders.successors(),
+            topics: summary.leaders.topics.clone(),
+        }
+    }
 }
 
 /// The records that an incident has lost so far, including its earlier failures.

@@ -12,7 +12,7 @@ use super::dry_run::{ReplayRefusal, ReplayView, SingleFailuresView, WhatIfView};
 use super::event::{EventsView, PastPartitionView};
 use super::group::{GroupsView, UnwatchedGroup};
 use super::impact::Impact;
-use super::incident::IncidentsView;
+use super::incident::{ExplainedIncident, IncidentsView};
 use super::replication::{BrokersView, PartitionsView};
 use super::restart::{RestartRefusal, RestartView};
 use super::restart_check::RestartCheckView;
@@ -178,6 +178,9 @@ pub struct Explanation {
     /// What the lines offer to do next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<PlacedAction>,
+    /// The facts of each incident that the lines tell in full, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<ExplainedIncident>,
     /// The records that support the answer.
     pub cites: Vec<RecordIndex>,
     /// Whether the same question with `details` has a longer answer.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::response::response;
 use super::summary::{IndexedRecord, last_failure};
-use super::{IncidentResponse, Losses, Replacement, Takeovers};
+use super::{IncidentResponse, Losses, Replacement, Successor, Takeovers};
 use crate::answer::replication::PartitionView;
 use crate::audit::record::{Body, Record, finding_of};
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, TopicId};
@@ -43,6 +43,33 @@ pub struct Leaders {
     pub has_failed_only_as_follower: bool,
     /// Empty once the incident has ended.
     pub failed_too: Vec<FailedSuccessor>,
+}
+
+impl Leaders {
+    /// Returns the first new leaders, sorted by broker.
+    pub(super) fn successors(&self) -> Vec<Successor> {
+        let chosen = self.takeovers.chosen.iter();
+        let by_tanist = chosen.map(|(id, (leader, _))| (id, *leader, true));
+        let others = self.elected_by_others.iter();
+        let by_others = others.map(|(id, leader)| (id, *leader, false));
+
+        let mut shares: BTreeMap<_, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
+        for (id, broker, is_elected_by_tanist) in by_tanist.chain(by_others) {
+            let name = self.topics.get(&id.topic).cloned();
+            let topic = name.unwrap_or_else(|| id.topic.to_string());
+            let share = shares.entry((broker, is_elected_by_tanist)).or_default();
+            share.entry(topic).or_default().push(id.number);
+        }
+
+        shares
+            .into_iter()
+            .map(|((broker, is_elected_by_tanist), partitions)| Successor {
+                broker,
+                is_elected_by_tanist,
+                partitions,
+            })
+            .collect()
+    }
 }
 
 /// A broker that has taken over, and has then failed itself.

@@ -9,7 +9,7 @@ mod story;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::answer::incident::PresentLeaders;
+use tanist_model::answer::incident::{ExplainedIncident, PresentLeaders};
 use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{BrokerId, IncidentId, RecordIndex};
@@ -53,6 +53,7 @@ impl ReadFrom {
 #[derive(Debug, Default)]
 struct ExplanationDraft {
     lines: Vec<Text>,
+    incidents: Vec<ExplainedIncident>,
     cites: BTreeSet<RecordIndex>,
     detail: Detail,
     has_details: bool,
@@ -149,6 +150,7 @@ pub fn why(
 
     let ExplanationDraft {
         lines,
+        incidents,
         cites,
         has_details,
         ..
@@ -159,6 +161,7 @@ pub fn why(
         found,
         lines,
         actions,
+        incidents,
         cites: cites.into_iter().collect(),
         has_details,
     }
@@ -228,7 +231,7 @@ fn explain_incident(
     present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
-    let mut lines = story(incident, records, present, reply.session_timeout);
+    let (mut lines, facts) = story(incident, records, present, reply.session_timeout);
     if reply.detail == Detail::Full {
         lines.extend(incident_timeline(incident, records));
     }
@@ -238,6 +241,7 @@ fn explain_incident(
 
     reply.has_details |= reply.detail == Detail::Short;
     reply.lines.extend(lines);
+    reply.incidents.extend(facts);
 
     let own = records
         .iter()
@@ -271,7 +275,7 @@ fn explain_broker(
             Detail::Full => explain_incident(*incident, records, present, reply),
             // The first line names the cause and the time.
             Detail::Short => {
-                let story = story(*incident, records, present, reply.session_timeout);
+                let (story, _) = story(*incident, records, present, reply.session_timeout);
                 story
                     .into_iter()
                     .take(1)

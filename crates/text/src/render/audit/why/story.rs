@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::answer::incident::{IncidentSummary, PresentLeaders, Wait, summarize};
+use tanist_model::answer::incident::{
+    ExplainedIncident, IncidentSummary, PresentLeaders, Wait, summarize,
+};
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
@@ -26,13 +28,13 @@ use crate::render::sentences;
 use crate::{Text, actions, text};
 
 /// Returns the story of an incident or a change, or nothing if no record belongs to it. The first
-/// line is enough for a list.
+/// line is enough for a list. The story of an incident comes with its facts.
 pub(super) fn story(
     id: IncidentId,
     records: &[(RecordIndex, Record)],
     present: PresentLeaders<'_>,
     session_timeout: Duration,
-) -> Vec<Text> {
+) -> (Vec<Text>, Option<ExplainedIncident>) {
     let own: Vec<&Record> = records
         .iter()
         .filter(|(_, record)| record.incident == Some(id))
@@ -56,10 +58,18 @@ pub(super) fn story(
         _ => None,
     });
 
-    match requested {
-        Some((at, plan, by)) => change_story(id, at, plan, by, &own),
-        None => incident_story(id, records, present, session_timeout),
+    if let Some((at, plan, by)) = requested {
+        return (change_story(id, at, plan, by, &own), None);
     }
+
+    let all: Vec<_> = records
+        .iter()
+        .map(|(index, record)| (*index, record))
+        .collect();
+    let Some(summary) = &summarize(id, &all, present, session_timeout).next() else {
+        return (Vec::new(), None);
+    };
+    (incident_story(summary, records), Some(summary.into()))
 }
 
 fn time(wall_ms: u64) -> String {
@@ -209,21 +219,9 @@ fn change_story(
     lines
 }
 
-fn incident_story(
-    id: IncidentId,
-    records: &[(RecordIndex, Record)],
-    present: PresentLeaders<'_>,
-    session_timeout: Duration,
-) -> Vec<Text> {
-    let all: Vec<_> = records
-        .iter()
-        .map(|(index, record)| (*index, record))
-        .collect();
-    let Some(summary) = &summarize(id, &all, present, session_timeout).next() else {
-        return Vec::new();
-    };
-
+fn incident_story(summary: &IncidentSummary<'_>, records: &[(RecordIndex, Record)]) -> Vec<Text> {
     let report = &summary.report;
+    let id = report.id;
     let names = TopicNames::from_records(records.iter().map(|(_, record)| record)).brief();
     let answers = FirstAnswers::new(summary, &names);
     let mut cause = sentences::problem(report.kind, report.broker);
