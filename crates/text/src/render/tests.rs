@@ -10,7 +10,9 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::{ReadFrom, Style, answer};
-use tanist_model::answer::incident::{IncidentReport, IncidentResponse, PresentLeaders, summarize};
+use tanist_model::answer::incident::{
+    IncidentReport, IncidentResponse, IncidentsView, PresentLeaders, summarize,
+};
 use tanist_model::answer::response::{AnswerFound, Explanation, OperatorResponse};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
@@ -438,6 +440,55 @@ fn each_failure_of_an_incident_has_its_own_report() {
         "{first:?}"
     );
     assert_eq!(first.end.map(|end| end.wall_ms), Some(last.began_wall_ms));
+}
+
+#[test]
+fn report_tells_an_unknown_loss_in_the_words_of_why() {
+    let explanation = why("inc-4", &history());
+    let one = &explanation.incidents[0].report;
+    let losses = |ids: &[u64]| {
+        let incidents = ids.iter().map(|id| IncidentReport {
+            id: IncidentId(*id),
+            ..one.clone()
+        });
+        let view = IncidentsView {
+            now_wall_ms: one.began_wall_ms,
+            since: Duration::from_hours(1),
+            until_wall_ms: None,
+            session_timeout: DEFAULT_SESSION_TIMEOUT,
+            incidents: incidents.collect(),
+            writes: None,
+            pages: Vec::new(),
+            has_more: false,
+            unknown: Vec::new(),
+        };
+        let text = answer(
+            &OperatorResponse::Incidents(Box::new(view)),
+            Style::plain(400),
+        );
+        let lines = text.lines().filter(|line| line.contains("Records lost in"));
+        Vec::from_iter(lines).join("\n")
+    };
+
+    let in_why = losses(&[4]).replace("Records lost in inc-4?", "  Records lost?");
+    assert!(explanation.lines.contains(&in_why), "{in_why}");
+    expect!["Records lost in inc-9 and inc-4? In each: acks=all: none in this failover. acks=1: any that only the failed broker had; the exact number is not known."].assert_eq(&losses(&[9, 4]));
+}
+
+#[test]
+fn json_of_why_has_the_new_leaders_the_loss_and_the_duration() {
+    let json = serde_json::to_value(why("b1", &history())).unwrap();
+    let incident = &json["incidents"][0];
+    let facts = [
+        &incident["new_leaders"],
+        &incident["report"]["losses"],
+        &incident["report"]["cost"]["writes"],
+    ];
+
+    expect![[r#"
+        [{"broker":2,"is_elected_by_tanist":true,"partitions":{"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa":[7]}},{"broker":3,"is_elected_by_tanist":true,"partitions":{"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa":[0,1]}}]
+        {"acks_one":{"deleted":null,"deleted_by_failback":null,"records_given_up":0},"alert":null,"recovery":null,"replacement":"by_tanist"}
+        "unknown""#]].assert_eq(&facts.map(ToString::to_string).join("\n"));
 }
 
 #[test]
