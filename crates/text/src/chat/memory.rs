@@ -299,9 +299,10 @@ impl Memory {
                 .run
                 .iter()
                 .chain(&entry.choose)
-                .filter(|command| !self.is_opposite(command, items));
+                .filter_map(filled)
+                .filter(|command| !self.is_opposite(command, items))
+                .map(GuessedMeaning::Command);
 
-            let commands = commands.filter_map(filled).map(GuessedMeaning::Command);
             let explanation = entry
                 .say
                 .iter()

@@ -463,6 +463,34 @@ fn setting_leads_only_to_itself_and_the_written_value() {
 }
 
 #[test]
+fn wish_for_less_automation_never_leads_to_mode_auto() {
+    for sentence in [
+        "stop doing anything automatic",
+        "don't do anything automatic",
+        "no more automatic failovers",
+        "turn off auto mode",
+        "disable automatic mode",
+        "leave auto mode",
+        "never act by yourself",
+        "I want manual instead of auto",
+        "kill auto mode",
+    ] {
+        let offered = offered(sentence).join(" | ");
+        assert!(!offered.contains("mode=auto"), "{sentence}: {offered}");
+    }
+
+    assert_eq!(
+        offered("turn off auto mode"),
+        ["tanist change setting act.mode=approve"]
+    );
+    let found = meaning(&["stop doing anything automatic"]);
+    assert!(
+        matches!(&found, Meaning::Unclear(open) if open.text.contains("tanist pause")),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn weak_match_says_that_it_is_a_guess() {
     for (sentence, is_guess) in [
         ("which ACLs does orders have?", true),
