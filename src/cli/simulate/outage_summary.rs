@@ -217,14 +217,6 @@ fn verdict(compared: &Comparison) -> String {
 fn result(compared: &Comparison) -> String {
     let with = &compared.with_tanist;
     let alone = &compared.kafka_alone;
-    let worst = |what: &str, with: &Outage, alone: &Outage| {
-        let longest = (seconds(with.longest), seconds(alone.longest));
-        format!(
-            "{what} for at most {} (Kafka alone: {})",
-            longest.0, longest.1
-        )
-    };
-
     let mut text = if with
         .acks_all_unavailable
         .partitions
@@ -264,6 +256,25 @@ fn result(compared: &Comparison) -> String {
     }
 
     text
+}
+
+/// Says how long the longest outage lasted in both runs.
+fn worst(what: &str, with: &Outage, alone: &Outage) -> String {
+    format!(
+        "{what} for {} (Kafka alone: {})",
+        longest_text(with),
+        longest_text(alone)
+    )
+}
+
+/// An outage that lasts to the end of the run has no upper bound.
+fn longest_text(outage: &Outage) -> String {
+    let time = seconds(outage.longest);
+    if outage.ongoing == 0 {
+        format!("at most {time}")
+    } else {
+        format!("at least {time}, not over at the end")
+    }
 }
 
 fn has_writes(compared: &Comparison) -> bool {
@@ -469,9 +480,9 @@ mod tests {
         let expected = [
             "Better than Kafka alone for 2 of 6 partitions. Tanist kept 7 acks=all records that \
              Kafka alone lost.",
-            "A partition had no leader for at most 0.105 s (Kafka alone: 9.381 s), and refused \
-             acks=all writes for at most 9.400 s (Kafka alone: 9.390 s). No acknowledged record \
-             was lost.",
+            "A partition had no leader for at most 0.105 s (Kafka alone: at least 9.381 s, not over \
+             at the end), and refused acks=all writes for at most 9.400 s (Kafka alone: at least \
+             9.390 s, not over at the end). No acknowledged record was lost.",
             "",
             "with Tanist Kafka alone",
             "partitions without a leader 2 2",
@@ -491,6 +502,15 @@ mod tests {
         ];
 
         assert_eq!(words(&text), expected, "{text}");
+    }
+
+    #[test]
+    fn outage_without_an_end_has_no_upper_bound() {
+        let ongoing = outage_of(2, 60_000, 120_000, 2);
+        assert_eq!(
+            worst("No leader", &ongoing, &outage_of(2, 9_000, 18_000, 0)),
+            "No leader for at least 60.000 s, not over at the end (Kafka alone: at most 9.000 s)"
+        );
     }
 
     #[test]
