@@ -432,20 +432,37 @@ fn race(view: &DemoView) -> Markup {
         .as_ref()
         .map_or([WritePause::None; 2], |race| race.pauses);
     let [pause, pause_alone] = pauses;
+    let race = view.race.as_ref();
+    let repair_from = wait_for_repair(view);
     html! {
         div.part id="race" {
             div.race.demo {
                 (SCALE.axis())
-                (cluster("with", "With Tanist", with, pause, view.race.as_ref()))
-                (cluster("alone", "Kafka alone", alone, pause_alone, view.race.as_ref()))
+                (cluster("with", "With Tanist", with, pause, race, repair_from))
+                (cluster("alone", "Kafka alone", alone, pause_alone, race, None))
             }
             ul.legend aria-label="Legend" {
                 li { b.tile { "p0" } " accepts writes" }
                 li { b.tile.did { "p1" } " accepts writes on another broker" }
                 li { b.tile.stopped { "p5" } " refuses writes" }
+                @if repair_from.is_some() { li {
+                    svg.bar.thick aria-hidden="true" { rect.lost width="100%" height="100%" {} }
+                    " wait for a repair, because partitions lacked replicas"
+                } }
             }
         }
     }
+}
+
+/// Returns when Tanist had done what it could, if partitions then needed a repair.
+fn wait_for_repair(view: &DemoView) -> Option<Duration> {
+    let story = view.story.as_ref()?;
+    if story.report.broker != view.race.as_ref()?.broker || story.report.cost?.beyond_help == 0 {
+        return None;
+    }
+
+    let last = story.stages.last();
+    Some(last.map_or(Duration::ZERO, |stage| stage.after))
 }
 
 fn cluster(
@@ -454,6 +471,7 @@ fn cluster(
     cluster: &DemoCluster,
     pause: WritePause,
     race: Option<&Race>,
+    repair_from: Option<Duration>,
 ) -> Markup {
     let (time, source) = pause.time();
     let is_ongoing = matches!(pause, WritePause::Ongoing(_));
@@ -495,7 +513,11 @@ fn cluster(
                     }
                 }
                 " " svg.lane aria-hidden="true" { @if !time.is_zero() {
-                    rect class=(bar) fill=[fill] width=(SCALE.percent(time)) height="100%" {}
+                    @if repair_from.is_some() {
+                        rect.lost width=(SCALE.percent(time)) height="100%" {}
+                    }
+                    @let own = repair_from.unwrap_or(time).min(time);
+                    rect class=(bar) fill=[fill] width=(SCALE.percent(own)) height="100%" {}
                     @if time < Duration::from_secs(7) {
                         text.bad[is_ongoing] x=(SCALE.percent_after(time)) y="50%" { (note) }
                     }

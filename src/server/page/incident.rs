@@ -251,11 +251,19 @@ fn race(story: &IncidentStory) -> Markup {
     let Some(cost) = story.report.cost else {
         return nothing;
     };
-    let (name, with, gain) = match story.report.response {
-        IncidentResponse::MovedLeadership { .. } => {
-            ("With Tanist", cost.writes.definite(), cost.gain())
-        }
-        _ => ("In mode auto (calculated)", cost.in_mode_auto, None),
+    let (name, with, gain, measured) = match story.report.response {
+        IncidentResponse::MovedLeadership { .. } => (
+            "With Tanist",
+            cost.writes.definite(),
+            cost.gain(),
+            story.stages.as_slice(),
+        ),
+        _ => (
+            "In mode auto (calculated)",
+            cost.in_mode_auto,
+            None,
+            &[][..],
+        ),
     };
 
     // Clients that wait for their own timeouts gain nothing.
@@ -281,7 +289,9 @@ fn race(story: &IncidentStory) -> Markup {
         figure.race id="race" aria-label="From the last sign of life until writes work" {
             @if has_totals { (scale.axis()) }
             @if let Some(alone) = alone { (kafka_alone(alone, story.session_timeout, &scale)) }
-            @if let Some(with) = with { (with_tanist(name, &story.stages, with, gain, &scale)) }
+            @if let Some(with) = with {
+                (with_tanist(name, &shares(measured, with, cost.beyond_help), gain, &scale))
+            }
             @if !story.stages.is_empty() { (stages(&story.stages, has_totals.then_some(&scale))) }
         }
     }
@@ -312,48 +322,82 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
     }
 }
 
-fn with_tanist(
-    name: &str,
-    stages: &[Stage],
-    total: Duration,
-    gain: Option<Duration>,
-    scale: &Scale,
-) -> Markup {
-    let mut kafka = Duration::ZERO;
+/// A part of the time without writes.
+struct Share {
+    name: &'static str,
+    /// The CSS class of its bar.
+    class: &'static str,
+    time: Duration,
+}
+
+/// Divides the time without writes by what clients waited for. Only the stages of the failover
+/// count as Tanist's. `beyond_help` partitions needed a repair, whoever led them.
+fn shares(stages: &[Stage], total: Duration, beyond_help: u32) -> Vec<Share> {
+    let mut tanist = Duration::ZERO;
     let mut person = Duration::ZERO;
+    let mut kafka = Duration::ZERO;
     let mut last = Duration::ZERO;
     for stage in stages {
-        let waited = stage.after.saturating_sub(last);
+        // Writes can work again before the last stage.
+        let after = stage.after.min(total);
+        let waited = after.saturating_sub(last);
         match stage.waited_for {
-            WaitedFor::Kafka => kafka += waited,
+            WaitedFor::Tanist => tanist += waited,
             WaitedFor::Person => person += waited,
-            WaitedFor::Tanist => {}
+            WaitedFor::Kafka => kafka += waited,
         }
-        last = stage.after;
+        last = last.max(after);
     }
 
-    // Time outside of the stages, such as that of failbacks, counts as Tanist's.
-    let others = kafka + person;
-    let tanist = total.saturating_sub(others);
-
-    let legend = |class: &str, name: &str, time: Duration| {
-        html! { @if !time.is_zero() { span {
-            svg.bar.thick aria-hidden="true" { rect class=(class) width="100%" height="100%" {} }
-            " " (name) " " (render::duration(time))
-        } } }
+    // A forecast has no stages, and neither has a broker that another incident's plan has replaced.
+    let (rest, class) = match (stages, beyond_help) {
+        ([], 0) => ("Failover", "did"),
+        ([], _) => ("Failover and wait for a repair", "lost"),
+        (_, 0) => ("Afterwards", "lost"),
+        (_, _) => ("Wait for a repair", "lost"),
     };
+
+    [
+        ("Tanist", "did", tanist),
+        ("Approval", "used", person),
+        ("Kafka", "used", kafka),
+        (rest, class, total.saturating_sub(last)),
+    ]
+    .into_iter()
+    .map(|(name, class, time)| Share { name, class, time })
+    .collect()
+}
+
+fn with_tanist(name: &str, shares: &[Share], gain: Option<Duration>, scale: &Scale) -> Markup {
+    let total: Duration = shares.iter().map(|share| share.time).sum();
+    let begins = shares.iter().scan(Duration::ZERO, |end, share| {
+        Some(std::mem::replace(end, *end + share.time))
+    });
+    let shown: Vec<(&Share, Duration)> = shares
+        .iter()
+        .zip(begins)
+        .filter(|(share, _)| share.time.as_millis() > 0)
+        .collect();
+
     html! {
         div.row.total {
             b.at { (render::duration(total)) }
             " " div { b { (name) } " "
-                p.legend {
-                    (legend("did", "Tanist", tanist)) " " (legend("used", "Approval", person)) " "
-                    (legend("used", "Kafka", kafka))
-                }
+                p.legend { @for (share, _) in &shown {
+                    span {
+                        svg.bar.thick aria-hidden="true" {
+                            rect class=(share.class) width="100%" height="100%" {}
+                        }
+                        " " (share.name) " " (render::duration(share.time))
+                    }
+                    " "
+                } }
             }
             " " svg.lane aria-hidden="true" {
-                rect.did width=(scale.percent(tanist)) height="100%" {}
-                rect.used x=(scale.percent(tanist)) width=(scale.percent(others)) height="100%" {}
+                @for (share, begin) in &shown {
+                    rect class=(share.class) x=(scale.percent(*begin))
+                        width=(scale.percent(share.time)) height="100%" {}
+                }
                 text x=(scale.percent_after(total)) y="50%" {
                     @if let Some(gain) = gain { (render::duration(gain)) " sooner" }
                 }
@@ -635,7 +679,7 @@ fn without_incidents(status: &StatusView, list: &IncidentsView) -> Page {
                 figure.race aria-label={ "Forecast for a crash of " (busiest.id) } {
                     (scale.axis())
                     (kafka_alone(alone, session_timeout, &scale))
-                    (with_tanist("With Tanist in mode auto", &[], with, gain, &scale))
+                    (with_tanist("With Tanist in mode auto", &shares(&[], with, 0), gain, &scale))
                 }
             }
         });
@@ -645,5 +689,36 @@ fn without_incidents(status: &StatusView, list: &IncidentsView) -> Page {
         title: "No incident yet".to_owned(),
         tab: Tab::Incidents,
         parts,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_stages_count_as_the_time_of_tanist() {
+        let stages = [(3_000, WaitedFor::Tanist), (3_300, WaitedFor::Kafka)];
+        let stages = stages.map(|(after_ms, waited_for)| Stage {
+            after: Duration::from_millis(after_ms),
+            waited_for,
+            name: "",
+            text: String::new(),
+        });
+        let check = |stages: &[Stage], total_ms, beyond_help, expected: &[(&str, u128)]| {
+            let found: Vec<_> = shares(stages, Duration::from_millis(total_ms), beyond_help)
+                .iter()
+                .map(|share| (share.name, share.time.as_millis()))
+                .filter(|(_, time_ms)| *time_ms > 0)
+                .collect();
+            assert_eq!(found, expected);
+        };
+
+        let [tanist, kafka] = [("Tanist", 3_000), ("Kafka", 300)];
+        let repair = ("Wait for a repair", 148_700);
+        check(&stages, 152_000, 3, &[tanist, kafka, repair]);
+        check(&stages, 4_000, 0, &[tanist, kafka, ("Afterwards", 700)]);
+        check(&stages, 3_100, 0, &[tanist, ("Kafka", 100)]);
+        check(&[], 9_000, 3, &[("Failover and wait for a repair", 9_000)]);
     }
 }
