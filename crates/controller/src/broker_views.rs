@@ -56,6 +56,7 @@ fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
         partitions_led: load.partitions_led,
         replicas: load.replicas,
         trouble: None,
+        finding: None,
         observations: observations.collect(),
         failed_log_dirs: None,
         detection: None,

@@ -492,6 +492,7 @@ impl BrokerView {
             partitions_led: 0,
             replicas: 1,
             trouble: Some(BrokerTrouble::Down),
+            finding: None,
             observations: (1..=3).map(|node| (NodeId(node), seen)).collect(),
             failed_log_dirs: None,
             detection: None,

@@ -78,7 +78,7 @@ impl Monitor {
         match request {
             RequestBody::Impacts => OperatorResponse::Impacts(self.impacts(status, now)),
             RequestBody::Brokers => self
-                .brokers(&status.silent_brokers(), now, log_end_age_max)
+                .brokers(&status.brokers, now, log_end_age_max)
                 .map_or(NO_METADATA, OperatorResponse::Brokers),
             RequestBody::Partitions(query) => self.partitions(query, status, now, log_end_age_max),
             RequestBody::RestartCheck(check) => OperatorResponse::RestartCheck(self.restart_check(

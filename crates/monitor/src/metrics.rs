@@ -130,7 +130,7 @@ impl Monitor {
         replicas_min: u32,
     ) -> ReplicationMetrics {
         let brokers = self
-            .brokers(&BTreeSet::new(), now, log_end_age_max)
+            .brokers(&[], now, log_end_age_max)
             .map(|view| view.brokers)
             .unwrap_or_default();
         let mut metrics = ReplicationMetrics {

@@ -12,7 +12,7 @@ use tanist_model::answer::replication::{
     PartitionsView, ReplicaView,
 };
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
-use tanist_model::answer::status::StatusView;
+use tanist_model::answer::status::{BrokerView, StatusView};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::snapshot::BrokerLoad;
@@ -50,11 +50,11 @@ pub(super) struct LagReader<'a> {
 }
 
 impl Monitor {
-    /// Returns all brokers with their replicas. `silent` are those that do not answer: the nodes
-    /// notice that earlier than Kafka. Log ends that are older than `log_end_age_max` do not count.
+    /// Returns all brokers with their replicas. `observed` is how the nodes see them: they notice
+    /// failures earlier than Kafka. Log ends that are older than `log_end_age_max` do not count.
     pub fn brokers(
         &self,
-        silent: &BTreeSet<BrokerId>,
+        observed: &[BrokerView],
         now: Timestamp,
         log_end_age_max: Duration,
     ) -> Option<BrokersView> {
@@ -86,12 +86,14 @@ impl Monitor {
         let view = |(id, load): (&BrokerId, &BrokerLoad)| {
             let registration = current.topology.brokers.get(id);
             let slowest = slowest.get(id);
+            let seen = observed.iter().find(|broker| broker.id == *id);
             BrokerReplicasView {
                 id: *id,
                 rack: registration.and_then(|registration| registration.rack.clone()),
                 state: registration
                     .map_or(BrokerState::Unregistered, |registration| registration.state),
-                unreachable: silent.contains(id),
+                unreachable: seen.is_some_and(BrokerView::is_unreachable),
+                finding: seen.and_then(|broker| broker.finding),
                 partitions_led: load.partitions_led,
                 replicas: load.replicas,
                 replicas_out_of_sync: out_of_sync.get(id).copied().unwrap_or_default(),
@@ -727,7 +729,7 @@ mod tests {
     #[test]
     fn broker_shows_its_slowest_replica() {
         let monitor = lagging();
-        let view = monitor.brokers(&BTreeSet::new(), at(131), AGE_MAX).unwrap();
+        let view = monitor.brokers(&[], at(131), AGE_MAX).unwrap();
         let told: Vec<_> = view
             .brokers
             .iter()
@@ -754,7 +756,7 @@ mod tests {
             ]
         );
 
-        let later = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX).unwrap();
+        let later = monitor.brokers(&[], at(143), AGE_MAX).unwrap();
         assert!(
             later.brokers.iter().all(|broker| broker.lag.is_none()),
             "the log ends are too old"

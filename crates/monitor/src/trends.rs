@@ -4,7 +4,7 @@
 //! The memory is bounded, whatever the cluster has: each series has a fixed size, and their number
 //! has a limit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ struct Series {
 impl Monitor {
     /// Adds the present values of the brokers. Call this at least once for each point.
     pub fn sample_brokers(&mut self, now: Timestamp, wall_ms: u64, log_end_age_max: Duration) {
-        let Some(view) = self.brokers(&BTreeSet::new(), now, log_end_age_max) else {
+        let Some(view) = self.brokers(&[], now, log_end_age_max) else {
             return;
         };
 

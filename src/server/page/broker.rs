@@ -28,6 +28,8 @@ use tanist_model::operator::query::{
 };
 use tanist_model::operator::request::RequestBody;
 use tanist_text::render;
+use tanist_text::render::formatting::full_sentence;
+use tanist_text::render::sentences::problem;
 
 /// How far back the history goes.
 pub(super) const HISTORY: Duration = Duration::from_secs(7 * 86_400);
@@ -129,6 +131,14 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
     }
     if broker.is_unreachable() {
         return (Sign::Bad, format!("{id} does not answer."));
+    }
+    if let Some(kind) = broker.finding {
+        let sign = if kind.needs_failover() {
+            Sign::Bad
+        } else {
+            Sign::Warning
+        };
+        return (sign, full_sentence(&problem(kind, id)));
     }
 
     let incident = status

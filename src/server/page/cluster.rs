@@ -20,6 +20,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::risk::RisksView;
 use tanist_model::answer::status::{BrokerView, NodeView, Quorum, StatusView};
 use tanist_model::basics::ids::{NodeId, Rack};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::Reachability;
 use tanist_model::kafka::topology::BrokerState;
 use tanist_model::operator::query::{
@@ -28,6 +29,7 @@ use tanist_model::operator::query::{
 use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
 use tanist_text::render::formatting::join_commas;
+use tanist_text::render::sentences::finding_label;
 use tanist_text::render::{self, Overview, Urgency};
 
 /// From so many brokers on, the cards are smaller.
@@ -307,27 +309,34 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
         .brokers
         .as_ref()
         .and_then(|view| view.brokers.iter().find(|listed| listed.id == broker.id));
+    let mut incidents = data.status.incidents.iter();
+    let has_incident = incidents.any(|incident| incident.broker == broker.id);
     let state = if data.status.maintenance.contains_key(&broker.id) {
         "in maintenance".to_owned()
     } else if broker.is_unreachable() {
         "does not answer".to_owned()
+    } else if let Some(kind) = broker.finding {
+        finding_label(kind).to_owned()
     } else if data.status.demotions.contains_key(&broker.id) {
         "failed over".to_owned()
+    } else if has_incident && broker.state == BrokerState::Active {
+        "open incident".to_owned()
     } else {
         broker.state.to_string()
     };
 
+    let is_down =
+        broker.is_unreachable() || broker.finding.is_some_and(FindingKind::needs_failover);
+    let is_doubted = !is_down && (broker.finding.is_some() || has_incident);
     let led = (u64::from(broker.partitions_led) * 100)
         .checked_div(broker.replicas.into())
         .unwrap_or(0);
     html! {
-        details.broker.down[broker.is_unreachable()] id=(broker.id) {
+        details.broker.down[is_down].doubted[is_doubted] id=(broker.id) {
             summary {
                 span.head {
                     b { (broker.id) } " "
-                    span.soft {
-                        @if broker.is_unreachable() { span.bad { (state) } } @else { (state) }
-                    }
+                    span.soft { span.bad[is_down].warn[is_doubted] { (state) } }
                     " "
                     (views(broker, &data.status.nodes))
                 }
@@ -359,9 +368,12 @@ fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
         .filter_map(|broker| broker.bytes_in_per_s)
         .max()
         .unwrap_or_default();
+
+    // The last reading of such a broker is from before its failure.
+    let is_stale = broker.unreachable || broker.finding == Some(FindingKind::DiskStalled);
     html! {
         @if broker.bytes_in_per_s.is_some() || broker.disk_percent.is_some() { span.pair {
-            @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !broker.unreachable) {
+            @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !is_stale) {
                 span.load {
                     (render::bytes(bytes)) "/s in "
                     (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0), "bar"))

@@ -21,6 +21,7 @@ use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::recovery::RecoveryScope;
 use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::operator::query::{
     PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
 };
@@ -417,6 +418,11 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
         .collect();
     let columns: BTreeSet<Option<&Rack>> = racks.values().copied().collect();
     let silent = status.silent_brokers();
+    let findings: BTreeMap<BrokerId, FindingKind> = status
+        .brokers
+        .iter()
+        .filter_map(|broker| Some((broker.id, broker.finding?)))
+        .collect();
     let replica = |replica: &ReplicaView, leader: Option<BrokerId>| {
         let broker = replica.broker;
         let is_silent = silent.contains(&replica.broker);
@@ -426,6 +432,11 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
             } @else { (broker_link(broker)) }
             @if is_silent {
                 " " span.bad { "no answer" }
+            } @else if let Some(kind) = findings.get(&broker) {
+                " " span.bad {
+                    (render::sentences::finding_label(*kind))
+                    @if !replica.in_sync { ", out of sync" }
+                }
             } @else if !replica.in_sync {
                 " " span.bad { "out of sync" }
             }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strum::VariantArray as _;
+
 use super::forms::{Attempt, carry_out, fingerprint};
 use super::site::{Screen, Site, SiteOptions};
 use crate::server::access::Visitor;
@@ -18,6 +20,7 @@ use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::change::plan::{ChangePlan, ChangePreview};
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
     Fact, MetadataLagState, Observation, Reachability, ReadScope, TopologyReading,
 };
@@ -25,6 +28,7 @@ use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic,
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::people::UserRole;
 use tanist_monitor::{AnswerSettings, SharedMonitor};
+use tanist_text::render::sentences::{finding_label, problem};
 
 const BROKERS: i32 = 200;
 const TOPICS: i32 = 4000;
@@ -93,6 +97,11 @@ fn topology(topics: i32) -> Topology {
 
 /// Returns the site of a node that knows this cluster.
 fn site(topology: Topology) -> Site {
+    site_with_finding(topology, None)
+}
+
+/// All brokers answer, but the nodes have this finding about b1.
+fn site_with_finding(topology: Topology, finding: Option<FindingKind>) -> Site {
     let monitor = SharedMonitor::default();
     let registered = topology.brokers.clone();
     let reading = TopologyReading {
@@ -120,6 +129,7 @@ fn site(topology: Topology) -> Site {
         partitions_led: 1000,
         replicas: 3000,
         trouble: None,
+        finding: if id == 1 { finding } else { None },
         observations: BTreeMap::from([(NodeId(1), answers)]),
         ..BrokerView::silent(BrokerId(id), Duration::ZERO)
     });
@@ -212,6 +222,28 @@ async fn no_rack_is_safe_to_lose_if_a_broker_has_none() {
     let alerts = page_at(&site, "/alerts").await;
     assert!(alerts.contains("b200</a> has no rack"));
     assert!(alerts.contains("For a rack, this is not known"));
+}
+
+#[tokio::test]
+async fn broker_with_a_finding_never_looks_healthy() {
+    for &kind in FindingKind::VARIANTS {
+        let site = site_with_finding(topology(1), Some(kind));
+        let label = finding_label(kind);
+        let (card, colour) = if kind.needs_failover() {
+            ("down", "bad")
+        } else {
+            ("doubted", "warn")
+        };
+
+        let cluster = page_at(&site, "/").await;
+        assert_eq!(cluster.matches(&format!("broker {card}")).count(), 1);
+        assert!(cluster.contains(&format!("{colour}\">{label}<")), "{kind}");
+        let partitions = page_at(&site, "/partitions?search=topic-0").await;
+        assert!(partitions.contains(label), "{kind}");
+        let broker = page_at(&site, "/brokers/b1").await.to_lowercase();
+        let said = problem(kind, BrokerId(1)).to_lowercase();
+        assert!(headline(&broker).contains(&said), "{kind}");
+    }
 }
 
 async fn page_at(site: &Site, address: &str) -> String {

@@ -13,7 +13,7 @@ use tanist_change_planner::tanist_settings::unknown_settings;
 use tanist_failover::detect::{BrokerHealth, ClusterHealth, current_kind};
 use tanist_failover::plan::{healthy_for, is_all_restored};
 use tanist_failover::votes::is_slower_than_most;
-use tanist_model::answer::impact::PartitionsAtRisk;
+use tanist_model::answer::impact::{BrokerTrouble, PartitionsAtRisk};
 use tanist_model::answer::response::{NotFound, OperatorResponse};
 use tanist_model::answer::risk::UnavailableProbe;
 use tanist_model::answer::status::{
@@ -25,6 +25,7 @@ use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use tanist_model::basics::input::DigestPrefix;
 use tanist_model::basics::time::truncate_to_ms;
 use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability};
 use tanist_model::failover::plan::Plan;
@@ -47,6 +48,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
     let partitions_age = topology
         .map(|current| truncate_to_ms(context.now.at.since(current.cluster_read_at)))
         .unwrap_or_default();
+    let brokers = broker_views(context, &snapshot);
 
     StatusView {
         node: context.options.me,
@@ -87,8 +89,8 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
             .map(|id| node_view(context, *id))
             .collect(),
         controller: snapshot.controller,
-        brokers: broker_views(context, &snapshot),
-        doubted_leaders: doubted_leaders(context, &snapshot),
+        doubted_leaders: doubted_leaders(context, &brokers),
+        brokers,
         incidents: state
             .incidents
             .iter()
@@ -221,8 +223,15 @@ fn node_view(context: &StepContext<'_>, id: NodeId) -> NodeView {
 
 fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerView> {
     let tracker = &context.observations.tracker;
+    let health = ClusterHealth::judge(snapshot, &context.options.policy);
     let mut views = observed_brokers(snapshot);
     for view in &mut views {
+        // Once a broker leads nothing, its hung disk shows only as a lag in the metadata log.
+        view.finding = if view.trouble == Some(BrokerTrouble::DiskHangs) {
+            Some(FindingKind::DiskStalled)
+        } else {
+            health.of(view.id).finding.as_ref().map(|found| found.kind)
+        };
         view.failed_log_dirs = tracker
             .readings()
             .log_dirs
@@ -235,14 +244,13 @@ fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerVie
 }
 
 /// See [`StatusView::doubted_leaders`]. A finding also rests on what the other nodes have read.
-fn doubted_leaders(context: &StepContext<'_>, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+fn doubted_leaders(context: &StepContext<'_>, brokers: &[BrokerView]) -> BTreeSet<BrokerId> {
     let readings = context.observations.tracker.readings();
     let mut doubted = readings.leaders_of_inherited_waits(context.now.at);
 
-    let health = ClusterHealth::judge(snapshot, &context.options.policy);
-    for (broker, load) in &snapshot.loads {
-        if load.partitions_led > 0 && health.of(*broker).finding.is_some() {
-            doubted.insert(*broker);
+    for broker in brokers {
+        if broker.partitions_led > 0 && broker.finding.is_some() {
+            doubted.insert(broker.id);
         }
     }
     doubted

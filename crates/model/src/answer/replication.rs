@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::impact::TopicCounts;
 use crate::basics::ids::{BrokerId, PartitionId, Rack};
 use crate::basics::time::Millis;
+use crate::failover::finding_kind::FindingKind;
 use crate::kafka::topology::BrokerState;
 use crate::operator::query::PartitionProblem;
 
@@ -50,6 +51,9 @@ pub struct BrokerReplicasView {
     pub state: BrokerState,
     /// Whether most Tanist nodes fail to reach the broker.
     pub unreachable: bool,
+    /// What the nodes find wrong with it now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finding: Option<FindingKind>,
     pub partitions_led: u32,
     pub replicas: u32,
     /// Replicas outside the ISR.

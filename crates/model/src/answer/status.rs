@@ -189,6 +189,9 @@ pub struct BrokerView {
     pub replicas: u32,
     /// Why it does not serve clients, according to the nodes. Kafka may not have noticed it yet.
     pub trouble: Option<BrokerTrouble>,
+    /// What the nodes find wrong with it now. Kafka calls many such brokers active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finding: Option<FindingKind>,
     /// What each node sees. Nodes without a report are missing.
     pub observations: BTreeMap<NodeId, ObservationView>,
     /// `None` if the broker's log directories were not read.

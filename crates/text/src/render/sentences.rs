@@ -12,7 +12,8 @@ mod throttles;
 
 pub use candidates::ineligible;
 pub use findings::{
-    catch_up, gray_evidence, past_problem, problem, reachability, transition_text, vote,
+    catch_up, finding_label, gray_evidence, past_problem, problem, reachability, transition_text,
+    vote,
 };
 pub use obstacles::{inaction, observe_only, pause_file, unfit_to_lead};
 pub use outcomes::{not_sent, outcome, refusal, resolution, withdrawal};
@@ -21,7 +22,9 @@ pub(super) use candidates::{
     NO_ACKS_ALL_LOSS, candidate, deleted_records, deleted_suffix, few_brokers,
     unknown_acks_one_loss,
 };
-pub(super) use findings::{diagnosis, evidence, finding, gray_vote, unreachable_votes};
+pub(super) use findings::{
+    broker_state, diagnosis, evidence, finding, gray_vote, unreachable_votes,
+};
 pub(super) use obstacles::{
     GAP_GROWS, SINGLE_NODE, blocking_followers, brokers_too_slow, copy_obstacle, objection,
     objections, people, reason_for_approval, ruling,

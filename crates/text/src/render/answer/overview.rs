@@ -238,7 +238,10 @@ fn verdict(
             } else {
                 format!("All {} are served.", count_text(count, "partition"))
             };
-            let has_failed = view.brokers.iter().any(|broker| broker.is_unreachable());
+            let has_failed = view
+                .brokers
+                .iter()
+                .any(|broker| broker.is_unreachable() || broker.finding.is_some());
             let is_at_risk =
                 has_failed && failures.first().is_some_and(FailureForecast::stops_writes);
             let urgency = if is_at_risk {

@@ -14,7 +14,7 @@ use crate::render::Style;
 use crate::render::formatting::{
     bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
 };
-use crate::render::sentences::start_or_recover;
+use crate::render::sentences::{broker_state, problem, start_or_recover};
 use crate::{Text, actions, text};
 
 /// Older metadata can be wrong, so the reader is warned.
@@ -58,13 +58,7 @@ pub(crate) fn brokers(view: &BrokersView, style: Style) -> Text {
 }
 
 fn brokers_summary(view: &BrokersView) -> String {
-    let down = view
-        .brokers
-        .iter()
-        .filter(|broker| broker.unreachable || broker.state != BrokerState::Active);
-    let down: Vec<String> = down
-        .map(|broker| format!("{} is {}", broker.id, state_text(broker)))
-        .collect();
+    let down: Vec<String> = view.brokers.iter().filter_map(trouble_text).collect();
     let total = |count: fn(&BrokerReplicasView) -> u32| view.brokers.iter().map(count).sum::<u32>();
     let replicas = match total(|broker| broker.replicas_out_of_sync) {
         0 => "all replicas are in sync".to_owned(),
@@ -82,12 +76,17 @@ fn brokers_summary(view: &BrokersView) -> String {
     format!("{brokers}; {replicas}")
 }
 
-fn state_text(broker: &BrokerReplicasView) -> String {
-    match broker.state {
-        // Kafka needs up to 10 s to notice that a broker is dead.
-        BrokerState::Active if broker.unreachable => "unreachable".to_owned(),
-        state => state.to_string(),
+/// Returns `None` if neither Kafka nor the nodes see anything wrong with the broker.
+fn trouble_text(broker: &BrokerReplicasView) -> Option<String> {
+    if broker.unreachable || broker.state != BrokerState::Active {
+        Some(format!("{} is {}", broker.id, state_text(broker)))
+    } else {
+        broker.finding.map(|kind| problem(kind, broker.id))
     }
+}
+
+fn state_text(broker: &BrokerReplicasView) -> String {
+    broker_state(broker.state, broker.unreachable, broker.finding)
 }
 
 fn farthest_behind(broker: &BrokerReplicasView) -> String {

@@ -20,7 +20,6 @@ use tanist_model::failover::maintenance::{Maintenance, Maintenances};
 use tanist_model::failover::observation::{ProbeKind, Reachability};
 use tanist_model::failover::outcome::OutcomeStatus;
 use tanist_model::failover::snapshot::MissingData;
-use tanist_model::kafka::topology::BrokerState;
 use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 use tanist_model::settings::changeable::ChangedSettings;
 use tanist_model::settings::mode::Mode;
@@ -734,16 +733,17 @@ fn brokers(view: &StatusView, style: Style) -> String {
             .rack
             .as_ref()
             .map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
-        // Kafka calls a dead broker active until its session expires.
-        let state = if broker.state == BrokerState::Active && broker.is_unreachable() {
-            Cell::new("unreachable")
-        } else {
-            Cell::new(broker.state)
-        };
+        let state = sentences::broker_state(broker.state, broker.is_unreachable(), broker.finding);
         table.add_row([
             Cell::new(broker.id),
             Cell::new(rack),
-            state,
+            match (style.colour, broker.finding) {
+                (Colour::Ansi, Some(kind)) if kind.needs_failover() => {
+                    Cell::new(state).fg(Color::Red)
+                }
+                (Colour::Ansi, Some(_)) => Cell::new(state).fg(Color::Yellow),
+                _ => Cell::new(state),
+            },
             Cell::new(broker.partitions_led),
             Cell::new(broker.replicas),
             reached_by(broker, &view.nodes, style),

@@ -5,6 +5,7 @@ use tanist_model::failover::broker_record::{Proof, Transition};
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::kafka::topology::BrokerState;
 
 use crate::render::formatting::{count_text, duration_text, escape, join_and, join_commas};
 use crate::render::kafka::probe_errors::probe_error_name;
@@ -33,6 +34,40 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         }
         FindingKind::ConflictingViews => format!("the Tanist nodes disagreed about {broker}"),
         FindingKind::Unknown => format!("the Tanist nodes could not judge {broker}"),
+    }
+}
+
+/// Says in a few words what is wrong with a broker, for tables and cards.
+pub fn finding_label(kind: FindingKind) -> &'static str {
+    match kind {
+        FindingKind::BrokerRecovering => "starting",
+        FindingKind::BrokerShutDown => "shut down",
+        FindingKind::LeaderUnreachable
+        | FindingKind::BrokerCrashed
+        | FindingKind::BrokerUnresponsive
+        | FindingKind::ClientListenerUnreachable => "unreachable",
+        FindingKind::DiskStalled => "disk hangs",
+        FindingKind::FollowersCutOff => "followers cut off",
+        FindingKind::SlowFollower => "slow follower",
+        FindingKind::WritesStuck => "writes stuck",
+        FindingKind::MetadataLagging => "metadata lags",
+        FindingKind::UnregisteredButRunning => "unregistered",
+        FindingKind::ConflictingViews => "nodes disagree",
+        FindingKind::Unknown => "not known",
+    }
+}
+
+/// Returns the state of a broker for a table. Kafka calls a dead broker active until its session
+/// expires, and one with a hung disk for ever.
+pub(in crate::render) fn broker_state(
+    state: BrokerState,
+    is_unreachable: bool,
+    finding: Option<FindingKind>,
+) -> String {
+    match (state, finding) {
+        (BrokerState::Active, _) if is_unreachable => "unreachable".to_owned(),
+        (BrokerState::Active, Some(kind)) => finding_label(kind).to_owned(),
+        _ => state.to_string(),
     }
 }
 

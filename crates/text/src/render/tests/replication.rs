@@ -115,6 +115,7 @@ fn brokers() -> BrokersView {
         rack: Some(Rack(format!("r{id}"))),
         state,
         unreachable: id == 4,
+        finding: None,
         partitions_led: 20,
         replicas: 60,
         replicas_out_of_sync,

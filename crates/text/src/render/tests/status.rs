@@ -359,6 +359,7 @@ fn status() -> StatusView {
         partitions_led: 4,
         replicas: 12,
         trouble: None,
+        finding: None,
         observations: seen
             .into_iter()
             .map(|(node, seen)| (NodeId(node), seen))
