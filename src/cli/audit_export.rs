@@ -34,7 +34,7 @@ use tanist_model::basics::ids::{ClusterId, NodeId, Term};
 use tanist_model::basics::moment::Period;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render::time_text;
+use tanist_text::render::{time_text, unknown_period};
 
 pub(super) async fn ask(
     query: Query,
@@ -45,18 +45,13 @@ pub(super) async fn ask(
     let mut input = InputFile::open(file, &std::env::temp_dir())?;
     let (header, head) = verify(&mut input, file)?;
     let is_part = header.is_part();
-    if header.after != ChainHead::GENESIS {
-        // Explanations and replays also rest on earlier records, such as the settings.
-        ensure!(
-            matches!(
-                query,
-                Query::Csv(_)
-                    | Query::Single(RequestBody::AuditList(_) | RequestBody::AuditShow { .. })
-            ),
-            "{} lacks the first records: run `tanist audit export` again, without --from and --since",
-            file.display()
-        );
-    }
+    // A replay also rests on earlier records, such as the settings.
+    ensure!(
+        header.after == ChainHead::GENESIS
+            || !matches!(query, Query::Single(RequestBody::Replay(_))),
+        "{} lacks the first records: run `tanist audit export` again, without --from and --since",
+        file.display()
+    );
     if is_part {
         ensure!(header.after != head, "{} has no records", file.display());
         writeln!(
@@ -126,6 +121,8 @@ struct Export {
     left_out: AuditGap,
     /// When the last record was written, in milliseconds since 1970 UTC.
     last_wall_ms: u64,
+    /// The time after a part whose later records were left out.
+    cut_off: Option<Period>,
 }
 
 impl Export {
@@ -169,6 +166,10 @@ impl Export {
             reader,
             left_out,
             last_wall_ms,
+            cut_off: header.ends_early.then_some(Period {
+                from_ms: last_wall_ms,
+                to_ms: None,
+            }),
         })
     }
 }
@@ -210,6 +211,17 @@ impl Respondent for Export {
         {
             let advice = "This file does not show who leads now. To ask a node, remove --export.";
             explanation.lines.push(advice.to_owned());
+        }
+
+        // An incident that is open at the end of a part may have ended long ago.
+        match (self.cut_off, &mut answer) {
+            (Some(later), OperatorResponse::Explained(explanation)) => {
+                explanation.lines.push(unknown_period(later));
+            }
+            (Some(later), OperatorResponse::Incidents(view)) if view.has_open_ends() => {
+                view.unknown.push(later);
+            }
+            _ => {}
         }
 
         Ok(match self.reader.with_missing_records(answer).await {

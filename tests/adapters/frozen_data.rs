@@ -285,8 +285,9 @@ fn part_of_the_log_is_exported_and_read() {
 
     let shown = trio.run(&format!("audit show {outcome} --export part"));
     assert!(shown.contains("orders-"), "{shown}");
-    let why = trio.command("why b1 --export part").output().unwrap();
-    assert_eq!(why.status.code(), Some(2));
+    let why = trio.run("why b1 --export part");
+    assert!(why.contains("Who leads?"), "{why}");
+    assert!(why.contains("What happened after"), "{why}");
 
     let start = trio.run(&format!("audit export node-1 --until {until}"));
     fs::write(trio.folder.path().join("start"), start).unwrap();

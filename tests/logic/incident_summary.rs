@@ -51,6 +51,19 @@ fn answers_about_real_brokers_have_the_facts_of_the_summary() {
     assert!(with_other_brokers > 0 && with_recovery > 0);
 }
 
+/// Two brokers of a rack fail together, and stall the same partitions.
+#[test]
+fn report_says_what_its_figures_count() {
+    let racks = recorded()
+        .into_iter()
+        .find(|file| file.ends_with("history-racks.ndjson"));
+    let report = from_export(&["report", "--since", "2020-01-01"], &racks.unwrap());
+    let words = Vec::from_iter(report.split_whitespace()).join(" ");
+
+    let facts = ["Outages that overlap count once", " led,", " stalled"];
+    assert_told(&words, facts.map(str::to_owned).into());
+}
+
 #[test]
 fn outputs_about_played_faults_have_the_facts_of_the_summary() {
     let cases: [(&[&str], usize); 6] = [

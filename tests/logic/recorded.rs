@@ -9,11 +9,13 @@ use std::path::{Path, PathBuf};
 
 use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::Policy;
+use tanist_model::answer::incident::IncidentsView;
 use tanist_model::audit::export::{from_line, read_lines, verify_export};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_text::render::totals;
 
 pub(crate) fn recorded() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");
@@ -178,6 +180,44 @@ fn period_can_be_cut_from_an_export() {
         .iter()
         .position(|record| record.wall_ms / 1000 >= middle.wall_ms / 1000);
     assert_eq!(records(part.path()), all[first.unwrap()..]);
+}
+
+/// The part begins inside of inc-13, and has all of inc-35 and inc-60.
+#[test]
+fn part_answers_for_its_whole_incidents_and_names_the_others() {
+    let file = recorded().remove(0);
+    let part = tempfile::NamedTempFile::new().unwrap();
+    let cut = from_export(&["audit", "export", "--from", "15"], &file);
+    fs::write(&part, cut).unwrap();
+    let ask = |line: &str| {
+        let output = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
+            .args(line.split(' '))
+            .arg("--export")
+            .arg(part.path())
+            .output()
+            .unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        (output.status.code(), text)
+    };
+
+    let whole = from_export(&["why", "inc-35"], &file);
+    assert_eq!(ask("why inc-35"), (Some(0), whole));
+    let (status, text) = ask("why inc-13");
+    assert_eq!(status, Some(1), "{text}");
+    assert!(text.contains("inc-13 is left out"), "{text}");
+    assert_eq!(ask("replay inc-35").0, Some(2));
+
+    let report = "report --since 2020-01-01 -o json";
+    let view = |json: &str| -> IncidentsView {
+        let json: serde_json::Value = serde_json::from_str(json).unwrap();
+        serde_json::from_value(json["incidents"].clone()).unwrap()
+    };
+    let mut all = view(&from_export(&Vec::from_iter(report.split(' ')), &file));
+    let oldest = all.incidents.pop().unwrap();
+    let of_part = view(&ask(report).1);
+    assert_eq!(of_part.incidents, all.incidents);
+    assert_eq!(of_part.left_out, [oldest.id].into());
+    assert!(totals(&of_part).contains("left out, with their pages: inc-13"));
 }
 
 #[test]

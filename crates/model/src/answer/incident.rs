@@ -56,6 +56,17 @@ pub struct IncidentsView {
     /// The times without stored records that can hide an incident, a page, or the end of one.
     #[serde(default)]
     pub unknown: Vec<Period>,
+    /// The incidents of the period that are not listed, because their first records are missing.
+    #[serde(default)]
+    pub left_out: BTreeSet<IncidentId>,
+}
+
+impl IncidentsView {
+    /// Returns whether the records show no end of an incident or of a page.
+    pub fn has_open_ends(&self) -> bool {
+        self.incidents.iter().any(|one| one.end.is_none())
+            || self.pages.iter().any(|one| one.ended_wall_ms.is_none())
+    }
 }
 
 /// A time in which an alert had the level page.

@@ -31,6 +31,9 @@ pub struct Cost {
     /// The part of that time in which a plan waited for a person.
     #[serde(with = "Millis", rename = "approval_ms")]
     pub approval: Duration,
+    /// The most partitions that took no writes at once. The broker may only have followed them.
+    #[serde(default)]
+    pub partitions_stalled: u32,
     /// How many partitions had too few working replicas, so that no new leader could help them.
     pub beyond_help: u32,
     /// Whether the broker left its connections open. Clients that were connected to it then wait
@@ -165,6 +168,7 @@ impl CostMeter {
         Some(Cost {
             writes,
             approval: self.approval,
+            partitions_stalled: self.partitions,
             beyond_help: self.beyond_help,
             left_clients_waiting: self.left_clients_waiting,
             kafka_alone: self.kafka_alone(session_timeout),

@@ -5,6 +5,7 @@ mod answers;
 mod replication;
 mod status;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use expect_test::{Expect, expect};
@@ -461,6 +462,7 @@ fn report_tells_an_unknown_loss_in_the_words_of_why() {
             pages: Vec::new(),
             has_more: false,
             unknown: Vec::new(),
+            left_out: BTreeSet::new(),
         };
         let text = answer(
             &OperatorResponse::Incidents(Box::new(view)),

@@ -33,9 +33,15 @@ impl HistoryReader {
     ) -> Result<OperatorResponse, AuditError> {
         let began = period.from_ms;
         let first = self.first_record_since(began).await?;
-        let mut kinds = ["alert", "alert_ended", "failed_again", "write_outage"]
-            .map(|kind| format!("\"body\":{{\"{kind}\":"))
-            .to_vec();
+        let mut kinds = [
+            "alert",
+            "alert_ended",
+            "failed_again",
+            "incident_closed",
+            "write_outage",
+        ]
+        .map(|kind| format!("\"body\":{{\"{kind}\":"))
+        .to_vec();
         kinds.push(RECOVERY_STEP.to_owned());
         let scan = self
             .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::Before(first))
@@ -58,6 +64,9 @@ impl HistoryReader {
                 .filter(|entry| period.contains(entry.record.wall_ms))
                 .filter_map(|entry| entry.record.incident),
         );
+
+        let left_out = self.without_opening(&scan.entries, period).await?;
+        ids.retain(|id| !left_out.contains(id));
 
         let losses = self.records_about_losses(&scan.entries).await?;
         let mut incidents = Vec::new();
@@ -83,6 +92,11 @@ impl HistoryReader {
 
         let mut unknown = Vec::new();
         for (_, gap) in self.unknown_periods().await? {
+            // The first stored version of such a page does not show when it was sent.
+            if !left_out.is_empty() {
+                pages.retain(|page| !gap.contains(page.began_wall_ms));
+            }
+
             let may_hide_end = incidents
                 .iter()
                 .any(|one| one.end.is_none() && one.began_wall_ms <= gap.from_ms)
@@ -110,9 +124,37 @@ impl HistoryReader {
             pages,
             has_more,
             unknown,
+            left_out,
         };
 
         Ok(OperatorResponse::Incidents(Box::new(view)))
+    }
+
+    /// Returns the incidents that go on in a period, but whose first record is in a gap.
+    async fn without_opening(
+        &self,
+        scanned: &[AuditEntry],
+        period: Period,
+    ) -> Result<BTreeSet<IncidentId>, AuditError> {
+        let gaps = self.store.gaps().await?;
+
+        // An incident has the number of its first record. Changes have none of these records.
+        Ok(scanned
+            .iter()
+            .map(|entry| &entry.record)
+            .filter(|record| record.wall_ms >= period.from_ms)
+            .filter(|record| {
+                matches!(
+                    record.body,
+                    Body::FailedAgain(_) | Body::WriteOutage(_) | Body::IncidentClosed { .. }
+                )
+            })
+            .filter_map(|record| record.incident)
+            .filter(|id| {
+                gaps.iter()
+                    .any(|gap| id.0 > gap.after.index.0 && id.0 <= gap.end.index.0)
+            })
+            .collect())
     }
 
     /// Returns the alerts about lost records, and all records of recoveries. They belong to no

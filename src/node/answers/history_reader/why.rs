@@ -113,10 +113,11 @@ impl HistoryReader {
 
         let records: Vec<(RecordIndex, Record)> = found.into_iter().collect();
         let mut explanation = render::why(question, &records, read_from, topology, session_timeout);
-        if let Some(first) = explanation.cites.first().copied() {
-            for (_, gap) in unknown.iter().filter(|(missing, _)| *missing >= first) {
-                explanation.lines.push(render::unknown_period(*gap));
-            }
+
+        // If nothing was found, the answer can be in any gap.
+        let first = explanation.cites.first().copied().unwrap_or_default();
+        for (_, gap) in unknown.iter().filter(|(missing, _)| *missing >= first) {
+            explanation.lines.push(render::unknown_period(*gap));
         }
         Ok(OperatorResponse::Explained(explanation))
     }

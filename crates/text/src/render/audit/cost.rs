@@ -5,6 +5,7 @@ use std::time::Duration;
 use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
 use tanist_model::audit::cost::Cost;
 use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::outlook::Outage;
 use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
 
@@ -71,7 +72,7 @@ fn rough_text(time: Duration) -> String {
 
 /// Words the record of an outage.
 pub fn write_outage_text(outage: &WriteOutage) -> String {
-    let mut subject = count_text(outage.partitions, "partition");
+    let mut subject = count_text(outage.partitions, "stalled partition");
     if !outage.brokers.is_empty() {
         subject.push_str(&format!(", waiting for {}", join_and(&outage.brokers)));
     }
@@ -118,9 +119,10 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
     {
         notes.push("the last partitions waited for Kafka's own failover".to_owned());
     }
+    notes.extend(stalled_text(report, cost.partitions_stalled));
     if !report.other_brokers.is_empty() {
         notes.push(format!(
-            "these partitions also waited for {}",
+            "writes also waited for {}",
             join_and(&report.other_brokers)
         ));
     }
@@ -133,7 +135,7 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
     if cost.beyond_help > 0 {
         notes.push(format!(
             "{} lacked replicas: under any leader, writes are refused until a broker is back",
-            count_text(cost.beyond_help, "partition")
+            count_text(cost.beyond_help, "stalled partition")
         ));
     }
     if cost.left_clients_waiting {
@@ -141,6 +143,39 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
     }
 
     notes
+}
+
+/// A broker also stalls partitions that it only follows, so the two numbers often differ.
+fn stalled_text(report: &IncidentReport, stalled: u32) -> Option<String> {
+    let stalled = match stalled {
+        0 => return None,
+        1 => "1 partition stalled".to_owned(),
+        most => format!("up to {most} partitions stalled at once"),
+    };
+
+    Some(match report.partitions_led {
+        0 => stalled,
+        led => format!("{stalled}; {} led {led} when it failed", report.broker),
+    })
+}
+
+/// Says for a table how many partitions the broker led, and how many took no writes.
+pub(crate) fn partitions_text(report: &IncidentReport) -> String {
+    let mut counts = Vec::new();
+
+    // The report does not count the partitions that a slow follower leads.
+    if report.kind != FindingKind::SlowFollower {
+        counts.push(format!("{} led", report.partitions_led));
+    }
+    if let Some(stalled @ 1..) = report.cost.map(|cost| cost.partitions_stalled) {
+        counts.push(format!("{stalled} stalled"));
+    }
+
+    if counts.is_empty() {
+        "-".to_owned()
+    } else {
+        counts.join(", ")
+    }
 }
 
 fn connected_clients() -> String {
@@ -169,6 +204,9 @@ pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
     };
     if let Some(approval) = approval_text(costs.iter().map(|cost| cost.approval).sum()) {
         text.push_str(&format!(" {approval}."));
+    }
+    if costs.len() > 1 && total.is_some() {
+        text.push_str(" Outages that overlap count once in the total.");
     }
     if matches!(total, Some(WriteStop::Ongoing(_))) {
         text.push_str(" Some partitions still refuse acks=all writes.");

@@ -15,13 +15,16 @@ use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{NodeId, RecordIndex};
 use tanist_model::failover::decision::{Decision, Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::{FailoverStage, Outcome, TimelineEntry};
 use tanist_model::failover::plan::{Origin, PlanDigest};
 use tanist_model::failover::review::Review;
 use tanist_model::failover::ruling::Objection;
 
-use super::cost::{cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text};
+use super::cost::{
+    cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, partitions_text, total_text,
+};
 use super::first_answers::{FirstAnswers, losses_text};
 use super::history::{record_with_names, subjects, summary, unknown_period};
 use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
@@ -199,7 +202,9 @@ fn headline(report: &IncidentReport) -> String {
         IncidentResponse::MovedLeadership { .. } => response_text(report),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
         IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
-        IncidentResponse::NoAction(_) if report.partitions_led == 0 => {
+        IncidentResponse::NoAction(_)
+            if report.partitions_led == 0 && report.kind != FindingKind::SlowFollower =>
+        {
             "it led no partitions".to_owned()
         }
         IncidentResponse::NoAction(_) => "Tanist did not act".to_owned(),
@@ -527,7 +532,7 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
             one.id.to_string(),
             utc_minute_text(one.began_wall_ms),
             sentences::problem(one.kind, one.broker),
-            one.partitions_led.to_string(),
+            partitions_text(one),
             outage_text(one.cost),
             kafka_alone_text(one.cost),
             join_sentences(
@@ -654,6 +659,22 @@ fn page_time(page: &PageReport, view: &IncidentsView) -> Duration {
     Duration::from_millis(end.saturating_sub(page.began_wall_ms))
 }
 
+/// Returns for how long the problem of any page lasted. Problems that overlap count once.
+fn time_with_pages(view: &IncidentsView) -> Duration {
+    let mut pages = Vec::from_iter(&view.pages);
+    pages.sort_by_key(|page| page.began_wall_ms);
+
+    let mut total = Duration::ZERO;
+    let mut counted_until = Duration::ZERO;
+    for page in pages {
+        let began = Duration::from_millis(page.began_wall_ms);
+        let ended = began.saturating_add(page_time(page, view));
+        total += ended.saturating_sub(began.max(counted_until));
+        counted_until = counted_until.max(ended);
+    }
+    total
+}
+
 /// Names the consumer groups that an incident affects.
 pub fn consumer_groups(view: &GroupsView) -> String {
     const NAMED_MAX: usize = 20;
@@ -709,16 +730,22 @@ pub fn totals(view: &IncidentsView) -> String {
         let gaps: Vec<String> = view.unknown.iter().copied().map(unknown_period).collect();
         period = format!("{} {period}, as far as records are stored", gaps.join(" "));
     }
+    if !view.left_out.is_empty() {
+        period = format!(
+            "Incidents without their first records are left out, with their pages: {}. Their stored \
+             outages still count in the total. {period}, apart from these incidents",
+            join_and(&view.left_out)
+        );
+    }
 
     let failures: Vec<Cost> = view.incidents.iter().filter_map(|one| one.cost).collect();
-    let paged_for = view.pages.iter().map(|page| page_time(page, view)).sum();
 
     let paged = match view.pages.len() {
         0 => String::new(),
         count => format!(
             " Tanist sent {} about problems that lasted {} in total.",
             count_text(count, "page"),
-            duration_text(paged_for)
+            duration_text(time_with_pages(view))
         ),
     };
     if failures.is_empty() {
@@ -779,9 +806,10 @@ pub fn incident_markdown(story: &IncidentStory) -> String {
          \n\
          - Began: {} UTC\n\
          - Ended: {end}\n\
-         - Partitions without a working leader: {}\n\
+         - Partitions that {} led and that needed a new leader: {}\n\
          - Kafka alone: {}\n",
         utc_text(report.began_wall_ms),
+        report.broker,
         report.partitions_led,
         kafka_alone_with_source(report.cost),
     ));
@@ -872,4 +900,33 @@ fn markdown_cell(text: &str) -> String {
         cell.push(letter);
     }
     cell
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_that_overlap_count_once() {
+        let page = |began_s: u64, ended_s: u64| PageReport {
+            title: String::new(),
+            began_wall_ms: began_s * 1000,
+            sent_wall_ms: began_s * 1000,
+            ended_wall_ms: Some(ended_s * 1000),
+        };
+        let view = IncidentsView {
+            now_wall_ms: 100_000,
+            since: Duration::from_secs(100),
+            until_wall_ms: None,
+            session_timeout: Duration::from_secs(9),
+            incidents: Vec::new(),
+            writes: None,
+            pages: vec![page(60, 70), page(20, 40), page(15, 25), page(10, 30)],
+            has_more: false,
+            unknown: Vec::new(),
+            left_out: BTreeSet::new(),
+        };
+
+        assert_eq!(time_with_pages(&view), Duration::from_secs(40));
+    }
 }

@@ -231,6 +231,10 @@ fn explain_incident(
     present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
+    if let Some(line) = left_out(incident, records) {
+        return reply.add_line(line);
+    }
+
     let (mut lines, facts) = story(incident, records, present, reply.session_timeout);
     if reply.detail == Detail::Full {
         lines.extend(incident_timeline(incident, records));
@@ -247,6 +251,24 @@ fn explain_incident(
         .iter()
         .filter(|(_, record)| record.incident == Some(incident));
     own.for_each(|(index, _)| reply.cite(*index));
+}
+
+/// Says that an incident or a change is not told, if only its later records are there. They would
+/// give too short an outage, and too small a loss.
+fn left_out(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Option<Text> {
+    let (index, first) = records
+        .iter()
+        .find(|(_, record)| record.incident == Some(incident))?;
+
+    // An incident has the number of its first record.
+    let is_whole = index.0 == incident.0 || matches!(first.body, Body::IncidentOpened(_));
+    (!is_whole).then(|| {
+        text!(
+            "{incident} is left out, because its records before {index} were not found: use an \
+             export that begins at record {} or earlier",
+            incident.0
+        )
+    })
 }
 
 /// Explains the newest incidents of a broker, newest first.
@@ -276,8 +298,9 @@ fn explain_broker(
             // The first line names the cause and the time.
             Detail::Short => {
                 let (story, _) = story(*incident, records, present, reply.session_timeout);
-                story
+                left_out(*incident, records)
                     .into_iter()
+                    .chain(story)
                     .take(1)
                     .for_each(|line| reply.add_line(line));
             }
