@@ -146,24 +146,7 @@ impl Monitor {
         }
 
         reasons.extend(self.controller_objection(ControllerId(broker.0), check.interruption));
-        let running = status
-            .plans
-            .iter()
-            .filter(|plan| plan.state == PlanState::InFlight);
-        reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
-
-        // The changes behind the first one have not begun to copy.
-        let copies = |change: &&ChangeSummary| {
-            change.status == ChangeStatus::Running
-                && !matches!(change.waits, Some(ChangeWait::OtherChange(_)))
-                && change.copying.is_some_and(|(left, _)| left > 0)
-        };
-        reasons.extend(status.changes.iter().filter(copies).filter_map(|change| {
-            Some(RestartObjection::Copying {
-                change: change.id?,
-                seconds_left: change.seconds_left,
-            })
-        }));
+        reasons.extend(running_work(status));
 
         if status.quorum == Quorum::Lost {
             reasons.push(RestartObjection::NoMajority);
@@ -229,6 +212,30 @@ impl Monitor {
         (!self.readings.keeps_majority_without(own))
             .then_some(RestartObjection::ControllerMajority { not_following })
     }
+}
+
+/// Returns an objection for each plan that runs, and for each change that copies replicas.
+fn running_work(status: &StatusView) -> Vec<RestartObjection> {
+    let mut reasons = Vec::new();
+    let running = status
+        .plans
+        .iter()
+        .filter(|plan| plan.state == PlanState::InFlight);
+    reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
+
+    // The changes behind the first one have not begun to copy.
+    let copies = |change: &&ChangeSummary| {
+        change.status == ChangeStatus::Running
+            && !matches!(change.waits, Some(ChangeWait::OtherChange(_)))
+            && change.copying.is_some_and(|(left, _)| left > 0)
+    };
+    reasons.extend(status.changes.iter().filter(copies).filter_map(|change| {
+        Some(RestartObjection::Copying {
+            change: change.id?,
+            seconds_left: change.seconds_left,
+        })
+    }));
+    reasons
 }
 
 /// Objects to a restart while another broker is down or has an incident, even if the two share no

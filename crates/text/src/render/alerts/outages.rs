@@ -197,27 +197,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     details.extend(throttle_text(&outage.partitions));
     details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
-        match failed.failback {
-            Failback::Waits => {}
-            Failback::TrialPlanned => details.push(text!(
-                "Tanist will later plan a trial in which {} leads one partition.",
-                failed.broker
-            )),
-            Failback::Runs => details.push(text!("The failback of {} is running.", failed.broker)),
-        }
-        // While the broker is down, the text about its takeover has the loss.
-        let deleted = match failed.takeovers {
-            Some(takeovers) if failed.recovery != Recovery::Down => takeovers.loss.deleted.as_ref(),
-            _ => None,
-        };
-        if let Some(loss) = deleted {
-            let names = names_of(&loss.partitions, outage.topology);
-            details.push(text!(
-                "{}. Records with acks=1 among them are lost; those with acks=all were not \
-                 acknowledged.",
-                capitalized(&sentences::deleted_records(loss, &names))
-            ));
-        }
+        details.extend(failback_and_loss(failed, outage.topology));
     }
 
     let cause = cause_or_recovery(outage, &down, effect.is_some());
@@ -285,6 +265,34 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         is_about_partitions,
         ..AlertText::new(title, details)
     }
+}
+
+/// Says what becomes of the failback of a broker, and what its failover has deleted.
+fn failback_and_loss(failed: &FailedBroker, topology: &Topology) -> Vec<Text> {
+    let mut details = Vec::new();
+    match failed.failback {
+        Failback::Waits => {}
+        Failback::TrialPlanned => details.push(text!(
+            "Tanist will later plan a trial in which {} leads one partition.",
+            failed.broker
+        )),
+        Failback::Runs => details.push(text!("The failback of {} is running.", failed.broker)),
+    }
+
+    // While the broker is down, the text about its takeover has the loss.
+    let deleted = match failed.takeovers {
+        Some(takeovers) if failed.recovery != Recovery::Down => takeovers.loss.deleted.as_ref(),
+        _ => None,
+    };
+    if let Some(loss) = deleted {
+        let names = names_of(&loss.partitions, topology);
+        details.push(text!(
+            "{}. Records with acks=1 among them are lost; those with acks=all were not \
+                 acknowledged.",
+            capitalized(&sentences::deleted_records(loss, &names))
+        ));
+    }
+    details
 }
 
 /// Says who has taken over, and what that has lost.

@@ -211,50 +211,7 @@ fn verdict(
             String::new(),
         ),
         Some(count) if super::status::has_current_metadata(view) => {
-            let unchecked = super::status::unchecked_leaders(view);
-            if !unchecked.is_empty() {
-                let headline = format!(
-                    "Tanist cannot confirm that {} can serve clients.",
-                    join_and(unchecked)
-                );
-                return (Urgency::Unknown, headline, NOT_ALL_KNOWN.to_owned());
-            }
-
-            if let Some(verdict) = waiting_clients(view) {
-                return verdict;
-            }
-
-            if let Some(calm) = view.works_again_for {
-                let headline = format!("All {} are served again.", count_text(count, "partition"));
-                let more = format!(
-                    "Clients noticed a failure until {} ago.",
-                    duration_text(calm)
-                );
-                return (Urgency::AtRisk, headline, more);
-            }
-
-            let headline = if count == 1 {
-                "The only partition is served.".to_owned()
-            } else {
-                format!("All {} are served.", count_text(count, "partition"))
-            };
-            let has_failed = view
-                .brokers
-                .iter()
-                .any(|broker| broker.is_unreachable() || broker.finding.is_some());
-            let is_at_risk =
-                has_failed && failures.first().is_some_and(FailureForecast::stops_writes);
-            let urgency = if is_at_risk {
-                Urgency::AtRisk
-            } else {
-                Urgency::Fine
-            };
-
-            (
-                urgency,
-                headline,
-                failures.first().map(next_failure).unwrap_or_default(),
-            )
+            verdict_without_outage(view, count, failures)
         }
         _ => {
             let why = "It has no current metadata from Kafka.".to_owned();
@@ -265,6 +222,57 @@ fn verdict(
             )
         }
     }
+}
+
+/// Returns the verdict if current metadata shows no problem in any of `count` partitions.
+fn verdict_without_outage(
+    view: &StatusView,
+    count: u32,
+    failures: &[FailureForecast],
+) -> (Urgency, String, String) {
+    let unchecked = super::status::unchecked_leaders(view);
+    if !unchecked.is_empty() {
+        let headline = format!(
+            "Tanist cannot confirm that {} can serve clients.",
+            join_and(unchecked)
+        );
+        return (Urgency::Unknown, headline, NOT_ALL_KNOWN.to_owned());
+    }
+
+    if let Some(verdict) = waiting_clients(view) {
+        return verdict;
+    }
+
+    if let Some(calm) = view.works_again_for {
+        let headline = format!("All {} are served again.", count_text(count, "partition"));
+        let more = format!(
+            "Clients noticed a failure until {} ago.",
+            duration_text(calm)
+        );
+        return (Urgency::AtRisk, headline, more);
+    }
+
+    let headline = if count == 1 {
+        "The only partition is served.".to_owned()
+    } else {
+        format!("All {} are served.", count_text(count, "partition"))
+    };
+    let has_failed = view
+        .brokers
+        .iter()
+        .any(|broker| broker.is_unreachable() || broker.finding.is_some());
+    let is_at_risk = has_failed && failures.first().is_some_and(FailureForecast::stops_writes);
+    let urgency = if is_at_risk {
+        Urgency::AtRisk
+    } else {
+        Urgency::Fine
+    };
+
+    (
+        urgency,
+        headline,
+        failures.first().map(next_failure).unwrap_or_default(),
+    )
 }
 
 /// Returns the verdict if all partitions work, but clients may still wait for a silent broker.

@@ -206,17 +206,18 @@ fn change_story(
         sentences::deleted_suffix(deleted)
     ));
 
-    let more = match end {
-        Some((
-            _,
-            ChangeStatus::OutOfDate {
-                why: ChangeRefusal::ClusterChanged | ChangeRefusal::Unfinished(_),
-            },
-        )) => "before you request it again, see whether it has a new plan",
+    lines.push(link_to_change(id, end.map(|(_, status)| status)));
+    lines
+}
+
+fn link_to_change(id: ChangeId, status: Option<&ChangeStatus>) -> Text {
+    let purpose = match status {
+        Some(ChangeStatus::OutOfDate {
+            why: ChangeRefusal::ClusterChanged | ChangeRefusal::Unfinished(_),
+        }) => "before you request it again, see whether it has a new plan",
         _ => "all about it",
     };
-    lines.push(text!("  {more}: {}", actions::show_change(id)));
-    lines
+    text!("  {purpose}: {}", actions::show_change(id))
 }
 
 fn incident_story(summary: &IncidentSummary<'_>, records: &[(RecordIndex, Record)]) -> Vec<Text> {
