@@ -143,6 +143,7 @@ async fn all_requests_work_on_a_real_cluster() {
     brokers_and_racks_are_listed(&cluster, &kafka).await;
     topic_is_created_with_given_replicas(&kafka).await;
     topic_settings_can_be_read(&kafka).await;
+    broker_describes_only_its_own_settings(&kafka).await;
     only_active_controller_describes_the_quorum(&kafka).await;
     quorum_log_end_advances_twice_a_second(&kafka).await;
     every_replica_returns_its_log_end_offset(&kafka).await;
@@ -302,6 +303,20 @@ fn new_topic(name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) -> Topi
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))
             .collect(),
     }
+}
+
+/// `tanist doctor` relies on this to notice that an address leads to another broker.
+async fn broker_describes_only_its_own_settings(kafka: &KafkaConnections) {
+    let both = [Configured::Broker(1), Configured::Broker(2)];
+    let names = ["broker.session.timeout.ms"];
+    let settings = body(kafka.brokers[0].settings(&both, &names, WITHIN).await);
+
+    let described: Vec<_> = settings.found.into_iter().map(|found| found.of).collect();
+    assert_eq!(described, [Configured::Broker(1)]);
+    assert_eq!(
+        settings.refused,
+        [(Configured::Broker(2), ResponseError::InvalidRequest)]
+    );
 }
 
 /// Kafka knows all settings that people can change through Tanist, and its defaults are valid
