@@ -171,6 +171,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         failed_over,
         expect![[r#"
         b2 is back, but not all of its replicas are in sync yet
+        - If the lag of b2 does not shrink, check the broker's log, its disks, and its connections to the other brokers.
         - Do not stop another broker until this alert ends.
         - Details: tanist why inc-4
     "#]],
