@@ -7,7 +7,7 @@
 //! | works | the new leader's lag, which is read again just before each step |
 //! | has a gray failure | the gap |
 //! | does not answer | the gap. While Kafka would still wait, so does a plan with too much lag |
-//! | has crashed | nothing, because Kafka would delete the same records |
+//! | has crashed | nothing, because Kafka would delete the same records. But the new leader's lag counts if Kafka's own choice cannot be read |
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
 //! the followers have caught up, or a person insists as in `copying`. The same holds if the old
@@ -140,7 +140,12 @@ impl PlanGaps {
             }
 
             match state {
-                OldLeader::Crashed => continue,
+                OldLeader::Crashed => {
+                    if is_kafkas_choice_unread(&election.partition, plan, context) {
+                        gaps.known.add(gap.lag_records, gap, follower);
+                    }
+                    continue;
+                }
                 OldLeader::Works if is_unread => {
                     gaps.unread_leaders.insert(leader);
                     continue;
@@ -269,6 +274,27 @@ impl PlanGaps {
             self.awaited_leader.map(Objection::GapUnknown)
         }
     }
+}
+
+/// Returns whether Tanist has no log end of the follower that Kafka would elect by itself.
+///
+/// Tanist cannot choose such a follower. It may only be slow to answer, and have all the records that
+/// Tanist's choice lacks.
+fn is_kafkas_choice_unread(id: &PartitionId, plan: &Plan, context: &GuardContext<'_>) -> bool {
+    let snapshot = context.snapshot;
+    let Some(partition) = snapshot.topology.partitions.get(id) else {
+        return false;
+    };
+
+    let kafkas_choice = partition.replicas.iter().copied().find(|broker| {
+        partition.isr.contains(broker)
+            && partition.leader != Some(*broker)
+            && plan.failed_brokers().all(|(failed, _)| failed != *broker)
+    });
+    kafkas_choice.is_some_and(|broker| {
+        snapshot.log_ends.get(id, broker).is_none()
+            && snapshot.fresh_log_ends.get(id, broker).is_none()
+    })
 }
 
 fn choices_by_partition(plan: &Plan) -> BTreeMap<PartitionId, &LeaderChoice> {
