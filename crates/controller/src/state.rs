@@ -41,7 +41,7 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::restart::Restart;
-use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::maintenance::{Maintenance, Maintenances};
 use tanist_model::failover::outcome::{NotSentReason, Outcome, StepStatus};
@@ -576,7 +576,7 @@ impl State {
                 .inaction
                 .iter()
                 .chain([why])
-                .any(|why| matches!(why, Inaction::NoPlan(NoPlan::NotReadyToRestore(..))));
+                .any(Inaction::is_obstacle_to_failback);
             if is_about_obstacle {
                 incident.inaction = Some(why.clone());
             }

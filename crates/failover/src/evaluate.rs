@@ -458,6 +458,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         throttled_topics: snapshot.throttled_topics.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
         stalled_followers: snapshot.stalled_followers.clone(),
+        late_followers: snapshot.late_followers.clone(),
         stuck: snapshot.stuck.clone(),
         not_copying: snapshot.not_copying.clone(),
         known_directories,

@@ -441,13 +441,29 @@ pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> O
     )
 }
 
-/// Returns whether a broker answers slowly, so that others should lead. If most brokers are slow,
-/// none counts, because the others could not take their load.
+/// Returns whether a broker answers slowly, so that others should lead.
 pub fn is_slower_than_most(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let is_slow = |broker: &&BrokerId| slow_answers(**broker, snapshot, policy).is_some();
-    let brokers = &snapshot.topology.brokers;
+    is_one_of_few(broker, snapshot, |broker| {
+        slow_answers(broker, snapshot, policy).is_some()
+    })
+}
 
-    is_slow(&&broker) && 2 * brokers.keys().filter(is_slow).count() <= brokers.len()
+/// Returns whether a broker keeps copying late. That holds its failback, but does not count in a
+/// failover: the failed leader may be the reason, and the scores have each partition's own lag.
+pub fn copies_later_than_most(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    is_one_of_few(broker, snapshot, |broker| {
+        snapshot.late_followers.contains(&broker)
+    })
+}
+
+/// If most brokers are slow, none counts, because the others could not take their load.
+fn is_one_of_few(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    is_slow: impl Fn(BrokerId) -> bool,
+) -> bool {
+    let brokers = &snapshot.topology.brokers;
+    is_slow(broker) && 2 * brokers.keys().filter(|other| is_slow(**other)).count() <= brokers.len()
 }
 
 /// Returns the highest value that a majority has seen or exceeded.

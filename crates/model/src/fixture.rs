@@ -296,6 +296,7 @@ fn snapshot() -> Snapshot {
         throttled_topics: BTreeSet::new(),
         exhausted_throttles: BTreeMap::new(),
         stalled_followers: BTreeMap::new(),
+        late_followers: BTreeSet::new(),
         stuck: Vec::new(),
         not_copying: BTreeMap::new(),
         constraints: ActiveConstraints::default(),

@@ -100,6 +100,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         throttled_topics: readings.tightly_throttled_topics(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
+        late_followers: readings.late_followers(inputs.now),
         stuck: stuck_by_remedy(readings),
         not_copying: BTreeMap::new(),
         known_directories: known_directories(readings),

@@ -657,10 +657,8 @@ fn response<'a>(
         && !state.has_lost_replicas_with(broker, &snapshot.topology)
         && !state.failback_lacks_leader(broker, &snapshot.topology)
     {
-        let waits_for = match &incident.inaction {
-            Some(why @ Inaction::NoPlan(NoPlan::NotReadyToRestore(..))) => Some(why),
-            _ => None,
-        };
+        let inaction = incident.inaction.as_ref();
+        let waits_for = inaction.filter(|why| why.is_obstacle_to_failback());
         return Response::WillFailBack {
             waits_for,
             stable_time: policy.act.failback_after,
@@ -948,7 +946,7 @@ pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProbl
         .collect();
 
     // The alert about a finding says more.
-    let mut late_followers = situation.readings.late_followers(situation.now);
+    let mut late_followers = snapshot.late_followers.clone();
     late_followers
         .retain(|broker| !maintenance.contains(broker) && health.of(*broker).finding.is_none());
     if slow.is_empty() && late_followers.is_empty() {

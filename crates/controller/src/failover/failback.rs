@@ -5,12 +5,13 @@ use std::time::Duration;
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::records::IncidentRef;
 use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
+use tanist_failover::votes::{copies_later_than_most, is_slower_than_most};
 use tanist_model::audit::record::Resolution;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_observe::partition_health::is_in_sync;
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
@@ -96,6 +97,9 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         return;
     }
 
+    if is_slower_than_most(broker, snapshot, policy) {
+        return record_waiting(round, id, Inaction::NoPlan(NoPlan::Slow));
+    }
     if !is_stable(broker, snapshot, policy) {
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotStableYet));
     }
@@ -104,10 +108,17 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         // A failover waits for new metadata too. A failback that did not would always get the next
         // turn.
         Ok(_) if round.predates_last_plan() => {}
-        Ok(plan) => round.decide(
-            IncidentRef::Open(id),
-            &Proposal::guarded(plan, snapshot, policy),
-        ),
+        Ok(plan) => {
+            let proposal = Proposal::guarded(plan, snapshot, policy);
+
+            // An objection of the guard says more, such as how many records the broker lacks.
+            let is_held = matches!(proposal.ruling(), Some(GuardRuling::Held(_)));
+            if !is_held && copies_later_than_most(broker, snapshot) {
+                record_waiting(round, id, Inaction::NoPlan(NoPlan::Slow));
+            } else {
+                round.decide(IncidentRef::Open(id), &proposal);
+            }
+        }
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected)
             if !is_in_sync || awaits_lost_replicas(round, broker) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {

@@ -214,7 +214,8 @@ fn actions(decision: &Decision) -> impl Iterator<Item = &Action> {
 fn needs_no_action(why: &Inaction) -> bool {
     matches!(
         why,
-        Inaction::NothingToDo(_) | Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::NotStableYet)
+        Inaction::NothingToDo(_)
+            | Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::NotStableYet | NoPlan::Slow)
     )
 }
 

@@ -143,6 +143,14 @@ impl Inaction {
         }
     }
 
+    /// Returns whether a failback waits for more than time.
+    pub fn is_obstacle_to_failback(&self) -> bool {
+        matches!(
+            self,
+            Self::NoPlan(NoPlan::NotReadyToRestore(..) | NoPlan::Slow)
+        )
+    }
+
     /// Returns the brokers because of which the guard allows no new leader.
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         let Self::Held(objections) = self else {
@@ -166,7 +174,10 @@ impl Inaction {
             | Self::ReplicasBehind
             | Self::BrokerDown(_)
             | Self::NoPlan(
-                NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet,
+                NoPlan::NothingAffected
+                | NoPlan::NothingToRestore
+                | NoPlan::NotStableYet
+                | NoPlan::Slow,
             ) => false,
             Self::Held(objections) if objections.iter().all(Objection::is_temporary) => false,
             Self::WarningOnly(_)
@@ -221,6 +232,8 @@ pub enum NoPlan {
     LeftInIsr(Vec<LeftInIsr>),
     /// The broker has not been healthy for long enough to lead again.
     NotStableYet,
+    /// The broker answers slowly or copies late, so it does not lead again yet.
+    Slow,
     /// When the broker led one partition again, the followers did not copy from it.
     NotCopied,
     /// The broker is suspected, and no trial can show whether it is repaired.

@@ -96,6 +96,9 @@ pub struct Snapshot {
     /// wait for them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stalled_followers: BTreeMap<BrokerId, PartitionSet>,
+    /// In-sync followers that keep lacking more than a second of a partition's records.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub late_followers: BTreeSet<BrokerId>,
     /// The partitions that have stood still for half of `replica.lag.time.max.ms`, by what would
     /// end their wait.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -532,7 +532,7 @@ pub(crate) fn failback_time(failback: &FailbackView) -> String {
     let stable_time = duration_text(failback.stable_time);
     match failback.delay {
         Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
-        Some(FailbackDelay::Slow) => "when it no longer answers slowly".to_owned(),
+        Some(FailbackDelay::Slow) => "when it is no longer slow".to_owned(),
         Some(FailbackDelay::NoLeader) => {
             "later: partitions without a leader need one first".to_owned()
         }

@@ -273,6 +273,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::NoPlan(NoPlan::NotStableYet) => {
             "the broker must first be healthy for a while".into()
         }
+        Inaction::NoPlan(NoPlan::Slow) => "the broker is too slow to lead again".into(),
         Inaction::NoPlan(NoPlan::NotCopied) => {
             "the other brokers do not copy from the broker, so it must not lead: see the alert"
                 .into()
