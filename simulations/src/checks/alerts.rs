@@ -23,7 +23,7 @@ const ONE_SENDER_AFTER: Duration = Duration::from_secs(5);
 const ALERT_LEFT_MAX: Duration = Duration::from_mins(5);
 
 /// Alerts of these kinds do not depend on the health of the cluster.
-const INDEPENDENT_ALERTS: [&str; 8] = [
+const INDEPENDENT_ALERTS: [&str; 9] = [
     "paused",
     "audit-log",
     "no-copy-to-spare",
@@ -32,6 +32,7 @@ const INDEPENDENT_ALERTS: [&str; 8] = [
     "slow-commits",
     "chg-",
     "loss-",
+    "failures-",
 ];
 
 #[derive(Debug, Default)]
