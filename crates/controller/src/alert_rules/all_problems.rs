@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::brokers::{
     connection_problem, is_still_slow_follower, outage_problem, pause_problems, recovered_problems,
-    refused_login_problem, slow_broker_problem,
+    refused_login_problem, repeated_failure_problems, slow_broker_problem,
 };
 use super::changes::{
     broken_rules, changes_with_loss, failbacks_with_loss, harmful_changes, held_changes,
@@ -118,6 +118,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(lost_records_problem(situation));
     problems.extend(full_disk_problems(situation));
     problems.extend(pause_problems(situation));
+    problems.extend(repeated_failure_problems(snapshot));
     problems.extend(slow_broker_problem(situation));
     problems.extend(tanist_problems(situation));
 

@@ -21,7 +21,7 @@ use tanist_failover::votes::{is_slower_than_most, login_failure};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
-use tanist_model::failover::broker_record::{BrokerOutage, Phase, Suspicion};
+use tanist_model::failover::broker_record::{Phase, Suspicion};
 use tanist_model::failover::copying::{CopyObstacle, TightThrottle};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
@@ -39,8 +39,8 @@ use tanist_observe::readings::Readings;
 use tanist_observe::tight_throttles::{throttle_after_election, throttle_in_outage};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response,
-    controllers_down, logins_refused, new_connections_fail, outage, pauses, recovered,
-    slow_brokers,
+    controllers_down, keeps_failing, logins_refused, new_connections_fail, outage, pauses,
+    recovered, slow_brokers,
 };
 
 /// A failover by Tanist takes less than this.
@@ -52,6 +52,9 @@ const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 
 /// How often a broker may fail within a day before that is a ticket, even if it returns each time.
 const FAILURES_MAX: usize = 2;
+
+/// How long that ticket stays after the last failure, so that people get to read it.
+const FAILURES_TOLD_FOR: Duration = Duration::from_hours(2);
 
 /// How long brokers may answer or copy slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
@@ -336,7 +339,6 @@ fn failed_broker<'a>(
         failures: record
             .and_then(|record| record.failures().get(&kind).copied())
             .unwrap_or(1),
-        fails_often: fails_often(broker, snapshot),
         deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
         failback: failback(id, broker, situation),
         takeovers: situation.takeovers.and_then(|all| all.get(&id)),
@@ -817,7 +819,7 @@ fn outage_levels(
 
     if brokers
         .iter()
-        .any(|broker| broker.fails_often || broker.recovery == Recovery::Pausing)
+        .any(|broker| broker.recovery == Recovery::Pausing)
     {
         levels.push((AlertLevel::Ticket, Duration::ZERO));
     }
@@ -900,13 +902,31 @@ fn was_shut_down(broker: &FailedBroker) -> bool {
     )
 }
 
-/// Returns whether the broker's present failure is one of too many. The ticket stays when the broker
-/// is back, because a failure of some seconds would leave people no time to read it.
+/// Describes brokers that have failed too often within a day. Their incidents cannot carry this
+/// ticket, because these can end some seconds after each failure.
+pub(super) fn repeated_failure_problems(snapshot: &Snapshot) -> impl Iterator<Item = AlertProblem> {
+    let maintenance = &snapshot.constraints.maintenance;
+    let brokers = snapshot.topology.brokers.keys().copied();
+    brokers
+        .filter(|broker| !maintenance.contains(broker) && fails_often(*broker, snapshot))
+        .map(|broker| {
+            AlertProblem::ticket(
+                format!("failures-{broker}"),
+                keeps_failing(broker),
+                Duration::ZERO,
+            )
+        })
+}
+
 fn fails_often(broker: BrokerId, snapshot: &Snapshot) -> bool {
-    let has_failed = snapshot
-        .outage(broker)
-        .is_some_and(BrokerOutage::is_failure);
-    has_failed && snapshot.earlier_outages(broker).len() >= FAILURES_MAX
+    let present = snapshot.outage(broker).filter(|outage| outage.is_failure());
+    let mut failed_at = snapshot.earlier_outages(broker).to_vec();
+    failed_at.extend(present.map(|outage| outage.failed_at));
+
+    failed_at.len() > FAILURES_MAX
+        && failed_at
+            .last()
+            .is_some_and(|at| snapshot.taken_at.since(*at) < FAILURES_TOLD_FOR)
 }
 
 /// Describes brokers that keep pausing, but never for long enough to open an incident.

@@ -16,7 +16,8 @@ use crate::{Text, text};
 
 pub use affected::AffectedPartitions;
 pub use brokers::{
-    controllers_down, logins_refused, new_connections_fail, pauses, recovered, slow_brokers,
+    controllers_down, keeps_failing, logins_refused, new_connections_fail, pauses, recovered,
+    slow_brokers,
 };
 pub use changes::{
     broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change, slow_copies,

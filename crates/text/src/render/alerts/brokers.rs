@@ -27,6 +27,19 @@ pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
     )
 }
 
+/// Describes a broker that has failed at least three times within a day.
+pub fn keeps_failing(broker: BrokerId) -> AlertText {
+    AlertText::new(
+        format!("{broker} keeps failing"),
+        vec![
+            "It has failed at least three times within 24 h. Look for the cause in its log, in its \
+             GC log, and on its host."
+                .into(),
+            text!("Details: {}", actions::ask_why(&broker.to_string())),
+        ],
+    )
+}
+
 /// Describes brokers that work, but slowly: those that need these times for an answer, and followers
 /// that copy late. Faster brokers could lead for `to_demote`.
 pub fn slow_brokers(

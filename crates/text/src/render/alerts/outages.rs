@@ -77,8 +77,6 @@ pub struct FailedBroker<'a> {
     pub kind: FindingKind,
     /// How often it has failed in this way since its alert began.
     pub failures: u16,
-    /// Whether it has failed at least three times within a day, in any way.
-    pub fails_often: bool,
     pub recovery: Recovery,
     pub isolation: Option<Isolation>,
     /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
@@ -241,12 +239,6 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
 
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(down.iter().copied().filter_map(log_dirs::full_disk_cause));
-    details.extend(failing_often(outage).into_iter().map(|broker| {
-        text!(
-            "{broker} has failed at least three times within 24 h. Look for the cause in its logs \
-             and on its host."
-        )
-    }));
     details.extend(next_step(&down, &hung, outage));
     details.extend(lower_min_isr_text(&down, outage));
     details.extend(outage.drains.iter().map(drain_text));
@@ -409,26 +401,13 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
                     join_and(outage.brokers.iter().map(|failed| failed.broker))
                 )
             }
-            _ => match failing_often(outage).as_slice() {
-                [] => recovery_title(&outage.brokers),
-                often => format!(
-                    "{}; {} {} failing",
-                    recovery_title(&outage.brokers),
-                    join_and(often),
-                    if often.len() == 1 { "keeps" } else { "keep" }
-                ),
-            },
+            _ => recovery_title(&outage.brokers),
         },
         ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker))
             .title
             .plain(),
         (down, _) => cause(down, outage.topology.brokers.len()),
     }
-}
-
-fn failing_often(outage: &Outage<'_>) -> Vec<BrokerId> {
-    let often = outage.brokers.iter().filter(|failed| failed.fails_often);
-    often.map(|failed| failed.broker).collect()
 }
 
 /// Says what happened to the brokers. The worst problem counts, but it never hides a gray failure,
@@ -938,7 +917,6 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     let keeps_pausing = |broker: &FailedBroker| {
         broker.recovery == Recovery::Pausing
             || broker.recovery == Recovery::Down && stops_often(broker)
-            || broker.fails_often && broker.kind == FindingKind::BrokerUnresponsive
     };
     if outage.brokers.iter().any(keeps_pausing) {
         steps.push(PAUSE_CAUSES.into());

@@ -95,7 +95,6 @@ const CRASHED: FailedBroker = FailedBroker {
     broker: BrokerId(2),
     kind: FindingKind::BrokerCrashed,
     failures: 1,
-    fails_often: false,
     recovery: Recovery::Down,
     isolation: None,
     unreplicated_records: None,
