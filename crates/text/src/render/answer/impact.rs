@@ -258,12 +258,13 @@ fn down_reason_and_next(impact: &Impact) -> (String, Text) {
 
     if !impact.followers.is_empty() {
         let followers = join_and(&impact.followers);
-        let is = if impact.followers.len() == 1 {
-            "is"
+        let has = if impact.followers.len() == 1 {
+            "has"
         } else {
-            "are"
+            "have"
         };
-        causes.push(format!("{followers} {is} not in sync"));
+        // Kafka may still have these followers in the ISRs.
+        causes.push(format!("{followers} {has} not caught up"));
         next += &text!(" If this lasts, check the disk and the network of {followers}.");
     }
 
