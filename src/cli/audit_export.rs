@@ -188,10 +188,11 @@ impl Respondent for Export {
                 until,
                 limit,
             } => {
-                // The file says nothing about the time after its last record.
+                // The file says nothing about the time after its last record. That time can be ahead
+                // of this machine's clock, for example just after `tanist demo`.
                 let now_ms = clock.wall_ms();
                 let mut period = Period::between(Some(*since), *until, now_ms);
-                period.to_ms = Some(period.to_ms.unwrap_or(now_ms).min(self.last_wall_ms));
+                period.to_ms = Some(period.to_ms.unwrap_or(u64::MAX).min(self.last_wall_ms));
                 let incidents =
                     self.reader
                         .incidents(period, *limit, now_ms, DEFAULT_SESSION_TIMEOUT);

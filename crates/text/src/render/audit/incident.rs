@@ -717,10 +717,11 @@ pub fn totals(view: &IncidentsView) -> String {
     } else {
         None
     };
-    let from = time_text(oldest.unwrap_or(asked), view.now_wall_ms);
+    let from_wall_ms = oldest.unwrap_or(asked);
+    let from = time_text(from_wall_ms, view.now_wall_ms);
     let seconds = view.since.as_secs();
     let mut period = match (view.until_wall_ms, oldest, seconds / 86_400) {
-        (Some(until), ..) => format!("From {from} to {}", time_text(until, view.now_wall_ms)),
+        (Some(until), ..) => format!("From {from} to {}", time_text(until, from_wall_ms)),
         (None, None, days @ 2..) if seconds.is_multiple_of(86_400) => {
             format!("In the last {days} days")
         }
