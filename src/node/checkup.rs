@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use super::kafka_access::KafkaAccess;
 use crate::adapters::kafka::wire::{
-    Allowed, Api, ClusterView, Configured, Connection, Endpoint, Operation, Order,
+    Allowed, Api, ClusterView, Configured, Connection, ElectionKind, Endpoint, Operation, Order,
     PartitionOutcome, ReplicaSide, ResponseError, Rights, TopicFilter, TopicPartition, Topology,
     WireError,
 };
@@ -100,7 +100,7 @@ pub(crate) async fn check(
     let remove_from_isr = match &move_leadership {
         // That request names each partition several times, which is not documented, so a Kafka
         // release or a managed service may refuse it.
-        Access::Allowed => try_reassignment(kafka, 2).await,
+        Access::Allowed => try_change(kafka, HarmlessChange::Reassignments(2)).await,
         not_allowed => not_allowed.clone(),
     };
 
@@ -508,7 +508,12 @@ fn change_access(
 /// back while `DescribeQuorum` fails, and an election begins with a reassignment.
 async fn check_moves(kafka: &KafkaAccess, quorum: &Access, rights: Rights) -> Access {
     match quorum {
-        Access::Allowed if rights == Rights::ReadWrite => try_reassignment(kafka, 1).await,
+        Access::Allowed if rights == Rights::ReadWrite => {
+            match try_change(kafka, HarmlessChange::Reassignments(1)).await {
+                Access::Allowed => try_change(kafka, HarmlessChange::Election).await,
+                not_allowed => not_allowed,
+            }
+        }
         Access::Allowed => {
             Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned())
         }
@@ -519,25 +524,21 @@ async fn check_moves(kafka: &KafkaAccess, quorum: &Access, rights: Rights) -> Ac
     }
 }
 
-/// Finds out whether Kafka accepts a reassignment that names one partition `count` times, from a
-/// user who has the right for it. The partition does not exist, so Kafka changes nothing.
-async fn try_reassignment(kafka: &KafkaAccess, count: usize) -> Access {
+/// A request for a partition that does not exist, so that Kafka changes nothing.
+#[derive(Debug, Clone, Copy)]
+enum HarmlessChange {
+    /// One request that names the partition this many times.
+    Reassignments(usize),
+    Election,
+}
+
+/// Finds out whether Kafka accepts a request from a user who has the right for it.
+async fn try_change(kafka: &KafkaAccess, change: HarmlessChange) -> Access {
     let kafka = kafka.clone().with_rights(Rights::ReadWrite);
-    let order = Order {
-        partition: TopicPartition::new(UNUSED_NAME, 0),
-        replicas: Some(vec![0]),
-    };
-    let orders = vec![order; count];
     let mut access = Access::Unanswered("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
-        let answer = async {
-            let connection = Connection::open(endpoint, &kafka.connect).await?;
-            connection
-                .reassign(&orders, ReplicationFactorChange::Allowed, DOCTOR_TIMEOUT)
-                .await
-        };
-        access = match answer.await {
-            Ok(answer) => return reassignment_access(&answer.body, count),
+        access = match send_change(endpoint, &kafka, change).await {
+            Ok(access) => access,
             Err(error) => given_right(access_of(&error), &Access::Allowed),
         };
         if !matches!(access, Access::Unanswered(_)) {
@@ -548,7 +549,40 @@ async fn try_reassignment(kafka: &KafkaAccess, count: usize) -> Access {
     access
 }
 
-fn reassignment_access(outcomes: &[PartitionOutcome], count: usize) -> Access {
+async fn send_change(
+    endpoint: &Endpoint,
+    kafka: &KafkaAccess,
+    change: HarmlessChange,
+) -> Result<Access, WireError> {
+    let connection = Connection::open(endpoint, &kafka.connect).await?;
+    let partition = TopicPartition::new(UNUSED_NAME, 0);
+
+    match change {
+        HarmlessChange::Reassignments(count) => {
+            let order = Order {
+                partition,
+                replicas: Some(vec![0]),
+            };
+            let answer = connection
+                .reassign(
+                    &vec![order; count],
+                    ReplicationFactorChange::Allowed,
+                    DOCTOR_TIMEOUT,
+                )
+                .await?;
+            Ok(unknown_partition_access(&answer.body, count))
+        }
+        HarmlessChange::Election => {
+            let answer = connection
+                .elect(ElectionKind::Preferred, &[partition], DOCTOR_TIMEOUT)
+                .await?;
+            Ok(unknown_partition_access(&answer.body, 1))
+        }
+    }
+}
+
+/// Kafka accepts a request if it answers `count` times that the partition does not exist.
+fn unknown_partition_access(outcomes: &[PartitionOutcome], count: usize) -> Access {
     let expected = Some(ResponseError::UnknownTopicOrPartition);
     match outcomes.iter().find(|outcome| outcome.error != expected) {
         Some(PartitionOutcome {
@@ -607,7 +641,7 @@ mod tests {
                 error: Some(*error),
                 message: None,
             };
-            reassignment_access(&errors.iter().map(outcome).collect::<Vec<_>>(), 2)
+            unknown_partition_access(&errors.iter().map(outcome).collect::<Vec<_>>(), 2)
         };
 
         let unknown = ResponseError::UnknownTopicOrPartition;

@@ -11,11 +11,13 @@ use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, TopicData};
+use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey,
     DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    DescribeLogDirsResponse, DescribeQuorumResponse, ListPartitionReassignmentsResponse,
-    MetadataResponse, RequestHeader, SaslAuthenticateResponse, SaslHandshakeResponse,
+    DescribeLogDirsResponse, DescribeQuorumResponse, ElectLeadersResponse,
+    ListPartitionReassignmentsResponse, MetadataResponse, RequestHeader, SaslAuthenticateResponse,
+    SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 
@@ -127,6 +129,7 @@ fn answer(id: i32, quirk: Quirk, addresses: &[Endpoint], request: &ReceivedReque
             request,
             &unknown_partitions(&decode(request)).with_error_code(error),
         ),
+        ApiKey::ElectLeaders => encode(request, &unknown_election().with_error_code(error)),
         other => panic!("doctor has sent {other:?}"),
     }
 }
@@ -175,6 +178,13 @@ fn unknown_partitions(
             .with_partitions(vec![unknown.clone(); topic.partitions.len()])
     });
     AlterPartitionReassignmentsResponse::default().with_responses(topics.collect())
+}
+
+fn unknown_election() -> ElectLeadersResponse {
+    let unknown =
+        PartitionResult::default().with_error_code(ResponseError::UnknownTopicOrPartition.code());
+    let topic = ReplicaElectionResult::default().with_partition_result(vec![unknown]);
+    ElectLeadersResponse::default().with_replica_election_results(vec![topic])
 }
 
 fn decode<T: Decodable + HeaderVersion>(request: &ReceivedRequest) -> T {
@@ -256,6 +266,7 @@ async fn service_that_refuses_a_needed_request_can_only_be_watched() {
         ),
         (ApiKey::AlterPartitionReassignments, denial),
         (ApiKey::DescribeQuorum, denial),
+        (ApiKey::ElectLeaders, ResponseError::PolicyViolation),
     ] {
         for (mode, expected) in [
             (Mode::Observe, ExitStatus::Yes),
