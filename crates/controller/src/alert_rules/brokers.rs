@@ -30,6 +30,7 @@ use tanist_model::failover::observation::{ProbeError, Reachability};
 use tanist_model::failover::plan::{Origin, Purpose};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::login::LoginFailure;
 use tanist_model::kafka::lost_records::brokers_with_lost_records;
 use tanist_model::kafka::topology::{OngoingReassignment, PartitionSet, Topology};
 use tanist_model::settings::alert_level::AlertLevel;
@@ -1038,16 +1039,10 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
     ))
 }
 
-/// Describes brokers that refuse a login which others accept, if writes to them have stopped. Their
-/// clients are then probably refused too. Such a broker stays unknown, so only a person can act
-/// (invariant 5).
-pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+/// Returns the brokers that refuse Tanist's login, if another broker accepts it.
+pub(super) fn logins_refused_by_some(situation: Situation<'_>) -> BTreeMap<BrokerId, LoginFailure> {
     let Situation {
-        snapshot,
-        state,
-        policy,
-        readings,
-        ..
+        snapshot, policy, ..
     } = situation;
 
     let mut refusing = BTreeMap::new();
@@ -1060,6 +1055,26 @@ pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertPro
         }
     }
 
+    if is_accepted {
+        refusing
+    } else {
+        BTreeMap::new()
+    }
+}
+
+/// Describes brokers that refuse a login which others accept, if writes to them have stopped. Their
+/// clients are then probably refused too. Such a broker stays unknown, so only a person can act
+/// (invariant 5).
+pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        ..
+    } = situation;
+
+    let mut refusing = logins_refused_by_some(situation);
+
     // The page stays until writes are seen again, also on a node that has never seen any.
     let is_paged = state
         .alerts
@@ -1070,7 +1085,7 @@ pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertPro
         !snapshot.constraints.maintenance.contains(broker)
             && readings.have_writes_stopped(*broker, busy_until)
     });
-    if refusing.is_empty() || !is_accepted {
+    if refusing.is_empty() {
         return None;
     }
 

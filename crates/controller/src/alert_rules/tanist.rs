@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::brokers::logins_refused_by_some;
 use super::brokers::{brokers_without_incident, controller_problem};
 use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situation};
 use crate::node_records::settings_differences;
@@ -384,7 +385,7 @@ pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = A
         situation,
         LOGIN,
         |problems| &problems.failures,
-        login_failed,
+        |nodes, reasons| login_failed(nodes, reasons, logins_refused_by_some(situation).keys()),
     );
 
     let has_expired = situation
@@ -415,7 +416,7 @@ fn login_problem(
     situation: Situation<'_>,
     key: &str,
     texts_of: fn(&LoginProblems) -> &[String],
-    describe: fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText,
+    describe: impl FnOnce(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText,
 ) -> Option<AlertProblem> {
     let mut nodes = BTreeSet::new();
     let mut texts = BTreeSet::new();

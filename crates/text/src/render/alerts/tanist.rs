@@ -210,12 +210,25 @@ pub fn hidden_partitions(hidden: &HiddenPartitions) -> AlertText {
 }
 
 /// Describes nodes that cannot log in to Kafka. Each reason also says what to do.
-pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> AlertText {
+///
+/// `only_at` are the brokers that refuse the login, if others accept it.
+pub fn login_failed<'a>(
+    nodes: &BTreeSet<NodeId>,
+    reasons: BTreeSet<String>,
+    only_at: impl IntoIterator<Item = &'a BrokerId>,
+) -> AlertText {
+    let names = join_and(only_at);
+    let hint = (!names.is_empty()).then(|| {
+        format!(
+            "Other brokers accept this login, so read the log of {names} before you change \
+             Tanist's settings."
+        )
+    });
     let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
     AlertText::new(
         format!("{} cannot log in to Kafka", join_and(nodes)),
-        reasons
-            .into_iter()
+        hint.into_iter()
+            .chain(reasons)
             .chain([consequence])
             .map(Text::from)
             .collect(),
