@@ -131,21 +131,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(refusal);
     problems.extend(connections);
 
-    problems.extend(harmful_changes(situation));
-    problems.extend(stopped_changes(situation));
-    problems.extend(held_changes(situation));
-    problems.extend(changes_with_loss(situation));
-    problems.extend(failbacks_with_loss(situation));
-    problems.extend(broken_rules(situation));
-    if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status)
-    {
-        problems.push(AlertProblem::ticket(
-            "restart",
-            stopped_restart(why),
-            RESTART_STOPPED_MAX,
-        ));
-    }
-
+    problems.extend(change_problems(situation));
     problems.extend(throttle_problem(situation));
     problems.extend(
         situation
@@ -155,6 +141,28 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     );
     if let Some(reachable) = minority {
         problems.push(no_majority_problem(situation, reachable));
+    }
+
+    problems
+}
+
+/// Describes changes, failbacks and rolling restarts that have stopped or done harm.
+fn change_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    let mut problems = Vec::new();
+    problems.extend(harmful_changes(situation));
+    problems.extend(stopped_changes(situation));
+    problems.extend(held_changes(situation));
+    problems.extend(changes_with_loss(situation));
+    problems.extend(failbacks_with_loss(situation));
+    problems.extend(broken_rules(situation));
+
+    let restart = situation.state.restart.as_ref();
+    if let Some(RestartStatus::Stopped(why)) = restart.map(|restart| &restart.status) {
+        problems.push(AlertProblem::ticket(
+            "restart",
+            stopped_restart(why),
+            RESTART_STOPPED_MAX,
+        ));
     }
 
     problems

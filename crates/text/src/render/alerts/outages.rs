@@ -931,6 +931,13 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         ));
     }
 
+    steps.extend(until_in_sync(down, outage));
+    steps
+}
+
+/// Says what to do and what to avoid until all replicas are in sync again.
+fn until_in_sync(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<Text> {
+    let mut steps = Vec::new();
     let catching_up: Vec<BrokerId> = outage
         .brokers
         .iter()
