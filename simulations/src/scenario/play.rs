@@ -565,7 +565,7 @@ impl Player {
                 );
             }
 
-            return Some(OperatorResponse::Explained(explanation));
+            return Some(OperatorResponse::Explained(Box::new(explanation)));
         }
 
         let leader = world.leader().unwrap_or(NodeId(1));

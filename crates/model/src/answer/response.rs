@@ -74,7 +74,7 @@ pub enum OperatorResponse {
     People(PeopleView),
     Checkup(Box<CheckupView>),
     AlertsTested(Vec<SampleResult>),
-    Explained(Explanation),
+    Explained(Box<Explanation>),
     /// The brokers in maintenance.
     Maintenance(Maintenances),
     Risks(Box<RisksView>),

@@ -286,7 +286,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
 fn short_answers_have_at_most_ten_lines() {
     let short = |question: &str| {
         answer(
-            &OperatorResponse::Explained(why(question, &history())),
+            &OperatorResponse::Explained(Box::new(why(question, &history()))),
             Style::plain(200),
         )
     };
@@ -576,7 +576,7 @@ fn with_failback() -> Vec<(RecordIndex, Record)> {
 fn why_after_a_failback_names_the_restored_replica_order() {
     let explanation = why("orders-7 details", &with_failback());
     shows(
-        &OperatorResponse::Explained(explanation),
+        &OperatorResponse::Explained(Box::new(explanation)),
         expect![[r#"
             b1 was chosen as leader of orders-7 in inc-4 at 2026-11-22 03:40:00 UTC (record 15)
               Guard: allows the plan
@@ -627,7 +627,10 @@ fn why(question: &str, records: &[(RecordIndex, Record)]) -> Explanation {
 /// Compares the answer from the fixture's records with `expected`.
 fn asks(question: &str, expected: Expect) {
     let explanation = why(&format!("{question} details"), &history());
-    shows(&OperatorResponse::Explained(explanation), expected);
+    shows(
+        &OperatorResponse::Explained(Box::new(explanation)),
+        expected,
+    );
 }
 
 /// Compares an answer with `expected` at a width of 110 columns.

@@ -57,7 +57,7 @@ impl HistoryReader {
             for (missing, gap) in &unknown {
                 if gap.overlaps(minute) {
                     let explanation = render::why_unknown(question, *gap);
-                    return Ok(OperatorResponse::Explained(explanation));
+                    return Ok(OperatorResponse::Explained(Box::new(explanation)));
                 }
                 if gap.ends_before(at) {
                     earlier_gap = Some(*missing);
@@ -119,7 +119,7 @@ impl HistoryReader {
         for (_, gap) in unknown.iter().filter(|(missing, _)| *missing >= first) {
             explanation.lines.push(render::unknown_period(*gap));
         }
-        Ok(OperatorResponse::Explained(explanation))
+        Ok(OperatorResponse::Explained(Box::new(explanation)))
     }
 
     async fn read_records(
