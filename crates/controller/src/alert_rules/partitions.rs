@@ -17,7 +17,7 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::MissingData;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::topology::{Partition, PartitionSet, Topology};
 use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::forecast::topic_counts;
@@ -102,9 +102,24 @@ pub(super) fn responsible_alert(
         return Some(incident.alert);
     }
 
+    // The same is true after a failed trial in this partition. The followers are read at different
+    // times, so the newest readings can show only one of them as stuck.
+    let Partition { leader, isr, .. } = snapshot.topology.partitions.get(&partition.id)?;
+    let maintenance = &snapshot.constraints.maintenance;
+    if let Some(leader) = *leader
+        && !maintenance.contains(&leader)
+        && let Some(trial) = state
+            .repair(leader)
+            .and_then(|repair| repair.failed_trial.as_ref())
+        && trial.partition == partition.id
+        && partition.blame.down.is_empty()
+        && let Some((_, incident)) = state.incident_of(leader)
+    {
+        return Some(incident.alert);
+    }
+
     // If a broker works but does not copy from the leader, the failures of others are not the
     // reason. Leaders drop a slow follower one after the other, and its own alert covers that time.
-    let isr = &snapshot.topology.partitions.get(&partition.id)?.isr;
     if partition.availability == Availability::RefusesWrites
         && stuck_followers_of(partition, situation)
             .filter(|broker| !(slow_followers.contains(broker) && isr.contains(broker)))
@@ -113,7 +128,6 @@ pub(super) fn responsible_alert(
         return None;
     }
 
-    let maintenance = &snapshot.constraints.maintenance;
     let failed: BTreeSet<&BrokerId> = lacking(partition)
         .filter(|broker| !maintenance.contains(broker))
         .collect();
