@@ -371,9 +371,14 @@ fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
 
     // The last reading of such a broker is from before its failure.
     let is_stale = broker.unreachable || broker.finding == Some(FindingKind::DiskStalled);
+    let current_bytes_per_s = if is_stale {
+        None
+    } else {
+        broker.bytes_in_per_s
+    };
     html! {
         @if broker.bytes_in_per_s.is_some() || broker.disk_percent.is_some() { span.pair {
-            @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !is_stale) {
+            @if let Some(bytes) = current_bytes_per_s {
                 span.load {
                     (render::bytes(bytes)) "/s in "
                     (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0), "bar"))

@@ -331,7 +331,8 @@ struct Share {
 }
 
 /// Divides the time without writes by what clients waited for. Only the stages of the failover
-/// count as Tanist's. `beyond_help` partitions needed a repair, whoever led them.
+/// count as Tanist's. `beyond_help` is the number of partitions that had too few replicas for any
+/// new leader to help.
 fn shares(stages: &[Stage], total: Duration, beyond_help: u32) -> Vec<Share> {
     let mut tanist = Duration::ZERO;
     let mut person = Duration::ZERO;
