@@ -60,6 +60,10 @@ pub const DOWN_MAX: Duration = Duration::from_mins(5);
 /// Like [`DOWN_MAX`], for a broker after a controlled shutdown.
 pub const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
 
+/// How long an alert about something that is over stays, so that people get to read it. Examples are
+/// a change that has deleted records, and the third failure of a broker.
+pub const PAST_EVENT_SHOWN_FOR: Duration = Duration::from_hours(2);
+
 /// The default of `replica.lag.time.max.ms`. A leader then drops the followers that do not copy.
 pub const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 

@@ -16,7 +16,9 @@ use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
 use tanist_failover::guard::gap_beyond_limit;
 use tanist_failover::plan::{held_by_throttle, is_all_restored};
 use tanist_failover::policy::Policy;
-use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
+use tanist_failover::timing::{
+    DOWN_MAX, FENCED_WITHIN, PAST_EVENT_SHOWN_FOR, PERSISTENT_AFTER, SHUT_DOWN_MAX,
+};
 use tanist_failover::votes::{is_slower_than_most, login_failure};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
@@ -53,9 +55,6 @@ const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 
 /// How often a broker may fail within a day before that is a ticket, even if it returns each time.
 const FAILURES_MAX: usize = 2;
-
-/// How long that ticket stays after the last failure, so that people get to read it.
-const FAILURES_TOLD_FOR: Duration = Duration::from_hours(2);
 
 /// How long brokers may answer or copy slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
@@ -927,7 +926,7 @@ fn fails_often(broker: BrokerId, snapshot: &Snapshot) -> bool {
     failed_at.len() > FAILURES_MAX
         && failed_at
             .last()
-            .is_some_and(|at| snapshot.taken_at.since(*at) < FAILURES_TOLD_FOR)
+            .is_some_and(|at| snapshot.taken_at.since(*at) < PAST_EVENT_SHOWN_FOR)
 }
 
 /// Describes brokers that keep pausing, but never for long enough to open an incident.

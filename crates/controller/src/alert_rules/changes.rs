@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::planning::PLANNING_TIME_MAX;
+use tanist_failover::timing::PAST_EVENT_SHOWN_FOR;
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{Actor, PartitionId};
 use tanist_model::change::effect::Worsening;
@@ -23,9 +24,6 @@ const THROTTLED_MAX: Duration = Duration::from_mins(3);
 
 /// For how long people hear about a change that has stopped or has made things worse.
 const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
-
-/// The same for a change that leaves nothing to do: it is undone, or has deleted records.
-const INFORMATION_TIME: Duration = Duration::from_hours(2);
 
 /// Returns the changes after which something is worse, unless somebody has undone them.
 pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
@@ -58,7 +56,7 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         }
 
         let (level, lasts) = match by_tanist {
-            Some(_) => (AlertLevel::Information, INFORMATION_TIME),
+            Some(_) => (AlertLevel::Information, PAST_EVENT_SHOWN_FOR),
             None => (AlertLevel::Ticket, HARMFUL_CHANGE_ALERT_TIME),
         };
         let text = harmful_change(*id, &change.plan, effect, by_tanist);
@@ -168,7 +166,7 @@ pub(super) fn changes_with_loss(situation: Situation<'_>) -> impl Iterator<Item 
         .filter(move |(_, change)| {
             change
                 .ended_at
-                .is_none_or(|ended_at| now.since(ended_at) < INFORMATION_TIME)
+                .is_none_or(|ended_at| now.since(ended_at) < PAST_EVENT_SHOWN_FOR)
         })
         .map(|(id, change)| {
             AlertProblem::new(

@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::State;
+use tanist_failover::timing::PAST_EVENT_SHOWN_FOR;
 use tanist_model::audit::cost::CostMeter;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
@@ -23,9 +24,6 @@ use tanist_model::failover::review::Review;
 
 /// Tanist finds brokers that fail at the same moment within this time, also if one is only silent.
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);
-
-/// For how long people hear about the loss of a failback: as long as about that of a change.
-const LOSS_TOLD_FOR: Duration = Duration::from_hours(2);
 
 /// What people are told about the newest failure of a broker. Its cause is in the broker's record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -192,7 +190,7 @@ impl State {
             let loss = FailbackLoss {
                 broker,
                 records: records.saturating_add(earlier),
-                told_until: at.plus(LOSS_TOLD_FOR),
+                told_until: at.plus(PAST_EVENT_SHOWN_FOR),
             };
             self.failback_losses.insert(id, loss);
         }
