@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::scan_back::ScanUntil;
+use super::scan_back::{BodyKind, Pattern, ScanUntil};
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
@@ -20,9 +20,6 @@ use tanist_model::operator::notification::LOST_RECORDS;
 /// repeat why Tanist waits.
 const INCIDENT_RECORDS_MAX: usize = 100;
 
-/// How a step of `tanist recover` begins in a record.
-const RECOVERY_STEP: &str = "{\"recover\":{\"partitions\":";
-
 impl HistoryReader {
     pub(crate) async fn incidents(
         &self,
@@ -33,18 +30,16 @@ impl HistoryReader {
     ) -> Result<OperatorResponse, AuditError> {
         let began = period.from_ms;
         let first = self.first_record_since(began).await?;
-        let mut kinds = [
-            "alert",
-            "alert_ended",
-            "failed_again",
-            "incident_closed",
-            "write_outage",
-        ]
-        .map(|kind| format!("\"body\":{{\"{kind}\":"))
-        .to_vec();
-        kinds.push(RECOVERY_STEP.to_owned());
+        let patterns = [
+            Pattern::Kind(BodyKind::Alert),
+            Pattern::Kind(BodyKind::AlertEnded),
+            Pattern::Kind(BodyKind::FailedAgain),
+            Pattern::Kind(BodyKind::IncidentClosed),
+            Pattern::Kind(BodyKind::WriteOutage),
+            Pattern::RecoveryStep,
+        ];
         let scan = self
-            .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::Before(first))
+            .scan_back(RecordIndex(u64::MAX), &patterns, ScanUntil::Before(first))
             .await?;
         let mut pages = PageReport::all_in(scan.entries.iter().rev().map(|entry| &entry.record));
         pages.retain(|page| page.ended_wall_ms.is_none_or(|ended| began <= ended));

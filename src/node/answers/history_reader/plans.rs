@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::scan_back::ScanUntil;
+use super::scan_back::{Pattern, ScanUntil};
 use super::{HistoryReader, decode_entry, history_unavailable};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
@@ -168,7 +168,7 @@ impl HistoryReader {
         let scan = self
             .scan_back(
                 RecordIndex(u64::MAX),
-                &[format!("\"plan_digest\":\"{prefix}")],
+                &[Pattern::Plan(prefix)],
                 ScanUntil::FirstMatch,
             )
             .await?;

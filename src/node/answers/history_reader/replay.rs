@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::HistoryReader;
-use super::scan_back::ScanUntil;
+use super::scan_back::{BodyKind, Pattern, ScanUntil};
 use crate::adapters::store::audit::AuditError;
 use tanist_dry_run::replay;
 use tanist_model::answer::audit::AuditEntry;
@@ -45,7 +45,7 @@ impl HistoryReader {
             let scanned = self
                 .scan_back(
                     to,
-                    &["\"policy_changed\"".to_owned()],
+                    &[Pattern::Kind(BodyKind::PolicyChanged)],
                     ScanUntil::FirstMatch,
                 )
                 .await?;

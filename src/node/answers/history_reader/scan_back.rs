@@ -4,9 +4,55 @@ use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::basics::ids::RecordIndex;
+use tanist_model::basics::input::DigestPrefix;
 
 /// Limit of a search in pages of 1,000 records.
 const SCAN_PAGES_MAX: usize = 20;
+
+/// What a search looks for.
+///
+/// Searching for text is much faster than parsing up to 48 KiB of JSON for each record. But the
+/// compiler cannot tell when a field gets another name, and the search would then find nothing. So
+/// all such texts are in [`Pattern::text`], and the tests below hold them against real records.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Pattern<'a> {
+    Kind(BodyKind),
+    /// A step of `tanist recover`.
+    RecoveryStep,
+    /// A decision that knows a topic with this name.
+    Topic(&'a str),
+    /// A decision about the plan with this digest.
+    Plan(&'a DigestPrefix),
+}
+
+/// The variants of [`Body`](tanist_model::audit::record::Body) that a search can look for.
+#[derive(Debug, Clone, Copy, strum::Display, strum::VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub(super) enum BodyKind {
+    Alert,
+    AlertEnded,
+    FailedAgain,
+    IncidentClosed,
+    IncidentOpened,
+    PauseFileChanged,
+    Paused,
+    PolicyChanged,
+    Resumed,
+    TrioRecovered,
+    WriteOutage,
+}
+
+impl Pattern<'_> {
+    /// Returns the text that a matching record contains in its canonical JSON.
+    fn text(&self) -> String {
+        match self {
+            Self::Kind(kind) => format!(r#""body":{{"{kind}":"#),
+            Self::RecoveryStep => r#"{"recover":{"partitions":"#.to_owned(),
+            Self::Topic(name) => format!(r#""name":"{name}""#),
+            Self::Plan(prefix) => format!(r#""plan_digest":"{prefix}"#),
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ScanUntil {
@@ -25,11 +71,11 @@ pub(super) struct ScanResult {
 }
 
 impl HistoryReader {
-    /// Returns the records up to `to` that contain one of `texts`.
+    /// Returns the records up to `to` that match one of `patterns`.
     pub(super) async fn scan_back(
         &self,
         to: RecordIndex,
-        texts: &[String],
+        patterns: &[Pattern<'_>],
         until: ScanUntil,
     ) -> Result<ScanResult, AuditError> {
         let mut result = ScanResult {
@@ -44,6 +90,7 @@ impl HistoryReader {
             return Ok(result);
         }
 
+        let texts: Vec<String> = patterns.iter().map(Pattern::text).collect();
         for _ in 0..SCAN_PAGES_MAX {
             let page = self.store.find(query).await?;
             let Some(last) = page.links.last().map(|link| link.index) else {
@@ -52,7 +99,6 @@ impl HistoryReader {
 
             result.read_from = last;
 
-            // Searching for text is much faster than parsing up to 48 KiB of JSON.
             let matching = page.links.into_iter().filter(|link| {
                 std::str::from_utf8(&link.bytes)
                     .is_ok_and(|bytes| texts.iter().any(|text| bytes.contains(text)))
@@ -72,5 +118,64 @@ impl HistoryReader {
         }
 
         Ok(result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Serialize;
+    use serde_json::json;
+    use strum::VariantArray as _;
+    use tanist_model::audit::record::{RECORD_VERSION, frozen_schema};
+    use tanist_model::basics::canonical_json::to_canonical_bytes;
+    use tanist_model::change::plan::ChangeStep;
+    use tanist_model::fixture;
+
+    use super::*;
+
+    fn matches(pattern: Pattern<'_>, value: &impl Serialize) -> bool {
+        let json = String::from_utf8(to_canonical_bytes(value).unwrap()).unwrap();
+        json.contains(&pattern.text())
+    }
+
+    /// Returns the indexes of the sample records that match.
+    fn found(pattern: Pattern<'_>) -> Vec<u64> {
+        fixture::history()
+            .into_iter()
+            .filter(|(_, record)| matches(pattern, record))
+            .map(|(index, _)| index.0)
+            .collect()
+    }
+
+    #[test]
+    fn each_kind_is_a_variant_with_fields_in_the_format() {
+        let schema = frozen_schema(RECORD_VERSION).unwrap();
+        let variants = schema["$defs"]["Body"]["oneOf"].as_array().unwrap();
+
+        for kind in BodyKind::VARIANTS {
+            let name = json!([kind.to_string()]);
+            assert!(variants.iter().any(|one| one["required"] == name), "{kind}");
+        }
+    }
+
+    #[test]
+    fn kind_finds_only_its_records() {
+        assert_eq!(found(Pattern::Kind(BodyKind::IncidentOpened)), [4, 10]);
+    }
+
+    #[test]
+    fn topic_and_plan_find_their_decisions() {
+        let prefix = fixture::PLAN.to_string()[..8].parse().unwrap();
+
+        assert_eq!(found(Pattern::Topic("orders")), [5, 11]);
+        assert_eq!(found(Pattern::Plan(&prefix)), [5]);
+    }
+
+    #[test]
+    fn recovery_step_is_found() {
+        let partitions = Vec::new();
+        let step = ChangeStep::Recover { partitions };
+
+        assert!(matches(Pattern::RecoveryStep, &step));
     }
 }

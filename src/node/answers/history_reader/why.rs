@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::scan_back::ScanUntil;
+use super::scan_back::{BodyKind, Pattern, ScanUntil};
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::answer::response::OperatorResponse;
@@ -21,14 +21,14 @@ const BROKER_INCIDENTS_MAX: usize = 20;
 const LATER_RECORDS_MAX: usize = 50;
 
 /// Kinds of records that show the state at a given time: pauses, settings and open incidents.
-const STATE_RECORD_KINDS: [&str; 7] = [
-    "paused",
-    "resumed",
-    "trio_recovered",
-    "pause_file_changed",
-    "policy_changed",
-    "incident_opened",
-    "incident_closed",
+const STATE_RECORD_KINDS: [BodyKind; 7] = [
+    BodyKind::Paused,
+    BodyKind::Resumed,
+    BodyKind::TrioRecovered,
+    BodyKind::PauseFileChanged,
+    BodyKind::PolicyChanged,
+    BodyKind::IncidentOpened,
+    BodyKind::IncidentClosed,
 ];
 
 type RecordsByIndex = BTreeMap<RecordIndex, Record>;
@@ -203,7 +203,7 @@ impl HistoryReader {
                 .filter_map(decode_entry)
                 .map(|entry| (entry.index, entry.record)),
         );
-        let patterns = STATE_RECORD_KINDS.map(|kind| format!("\"body\":{{\"{kind}\":"));
+        let patterns = STATE_RECORD_KINDS.map(Pattern::Kind);
         let scan = self
             .scan_back(
                 RecordIndex(oldest.0.saturating_sub(1)),
@@ -250,7 +250,7 @@ impl HistoryReader {
             let oldest = found.keys().next().map_or(RecordIndex(u64::MAX), |index| {
                 RecordIndex(index.0.saturating_sub(1))
             });
-            let pattern = format!("\"name\":\"{}\"", name.topic);
+            let pattern = Pattern::Topic(&name.topic);
             let scan = self
                 .scan_back(oldest, &[pattern], ScanUntil::FirstMatch)
                 .await?;
