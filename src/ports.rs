@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub use tanist_controller::event::PeerMessage;
 use tanist_controller::event::{NodeRole, ReadBackResult};
-pub use tanist_kafka::Applied;
+pub use tanist_kafka_operations::Applied;
 use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term, TopicId};
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;

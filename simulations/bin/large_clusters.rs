@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use tanist_kafka::read_cost::{self, ClusterSize};
+use tanist_kafka_operations::read_cost::{self, ClusterSize};
 use tanist_model::basics::time::Timestamp;
 use tanist_sim::kafka::fault::Listener;
 use tanist_sim::kafka::protocol::Acks;

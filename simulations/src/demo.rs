@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tanist_controller::Now;
 use tanist_failover::policy::{Mode, Policy};
-use tanist_kafka::ElectionKind;
+use tanist_kafka_operations::ElectionKind;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};

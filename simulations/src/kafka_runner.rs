@@ -24,8 +24,8 @@ use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_controller::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_failover::policy::PLAN_VALID_FOR;
-use tanist_kafka::timing::PollIntervals;
-use tanist_kafka::{
+use tanist_kafka_operations::timing::PollIntervals;
+use tanist_kafka_operations::{
     Applied, CallError, Cause, Client, ElectionKind, Network, Purpose, ReadSizes, Reply, Request,
     StepSender,
 };

@@ -1,6 +1,6 @@
-//! The network of a simulated node. It turns everything that the code in [`tanist_kafka`]
-//! waits for into a [`Call`], which the [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries
-//! out.
+//! The network of a simulated node. It turns everything that the code in
+//! [`tanist_kafka_operations`] waits for into a [`Call`], which the
+//! [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,9 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
-use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
+use tanist_kafka_operations::{
+    CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings,
+};
 use tanist_model::basics::ids::{BrokerId, ControllerId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::KafkaRelease;

@@ -11,7 +11,7 @@ use tanist_controller::event::PauseFile;
 use tanist_controller::state::State;
 use tanist_controller::{Controller, ControllerOptions, LlmReview};
 use tanist_failover::policy::Policy;
-use tanist_kafka::ReadSizes;
+use tanist_kafka_operations::ReadSizes;
 use tanist_model::basics::ids::{BrokerId, Listener, NodeId};
 use tanist_model::basics::time::Timestamp;
 use tanist_monitor::{Monitor, SharedMonitor};

@@ -15,7 +15,7 @@ use super::claims::{Claims, Reality};
 use crate::never_worse::Experience;
 use tanist_controller::Now;
 use tanist_failover::policy::{Mode, Policy};
-use tanist_kafka::ReadSizes;
+use tanist_kafka_operations::ReadSizes;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term, TopicId};

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 
 use crate::ports::{Actuator, Applied};
-use tanist_kafka::{ApplyError, ReadBackResult};
+use tanist_kafka_operations::{ApplyError, ReadBackResult};
 use tanist_model::basics::ids::{BrokerId, Term, TopicId};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Step};

@@ -1,5 +1,5 @@
 //! Access to Kafka over TCP: the wire protocol, and the network for the code in
-//! [`tanist_kafka`].
+//! [`tanist_kafka_operations`].
 
 mod groups;
 mod requests;
@@ -23,8 +23,8 @@ pub use self::groups::GroupReader;
 pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
-use tanist_kafka::timing::PollIntervals;
-use tanist_kafka::{Applied, Client, Network, ReadBackResult, ReadSizes, StepSender};
+use tanist_kafka_operations::timing::PollIntervals;
+use tanist_kafka_operations::{Applied, Client, Network, ReadBackResult, ReadSizes, StepSender};
 use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, Term, TopicId};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::observation::{Observation, ProbeRequest};

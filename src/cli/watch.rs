@@ -36,7 +36,7 @@ use crate::node::{Watching, exit_status, logging, run_node, stop_signal};
 use crate::server::access::StartToken;
 use crate::server::http::HttpServer;
 use tanist_failover::policy::Mode;
-use tanist_kafka::timing::PollIntervals;
+use tanist_kafka_operations::timing::PollIntervals;
 use tanist_model::answer::replication::BrokerReplicasView;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::ClusterId;

@@ -20,8 +20,8 @@ use crate::adapters::kafka::wire::{
 };
 use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_failover::policy::Mode;
-use tanist_kafka::ReplicationFactorChange;
-use tanist_kafka::read_cost::{self, ClusterSize};
+use tanist_kafka_operations::ReplicationFactorChange;
+use tanist_kafka_operations::read_cost::{self, ClusterSize};
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::checkup::{Ability, Access, Checkup, CheckupSettings};
 use tanist_model::answer::risk::NoOffsetsTopic;

@@ -54,7 +54,7 @@ const IMPURE: &[&str] = &[
 /// Pure files and folders that may use an impure word, with the reason.
 const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
     (
-        "crates/kafka/src/",
+        "crates/kafka_operations/src/",
         &["async", "await"],
         "waits only for the trait `Network`, so the simulator can run this code",
     ),

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
-use tanist_kafka::{Applied, ApplyError};
+use tanist_kafka_operations::{Applied, ApplyError};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::audit::record::{ChangesDenied, NodeVersion, Record};
@@ -30,7 +30,7 @@ use tanist_model::settings::node::NodeSettings;
 use tanist_observe::applications::TopicsByGroup;
 use tanist_text::render::answer::groups::GroupAlerts;
 
-pub use tanist_kafka::ReadBackResult;
+pub use tanist_kafka_operations::ReadBackResult;
 pub use tanist_model::audit::record::PauseFile;
 pub use tanist_model::basics::node_role::NodeRole;
 

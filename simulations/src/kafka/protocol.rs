@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 
 pub use super::consume::{FetchRequest, FetchedRecords};
 pub use super::throttle::{ReplicaSelection, ThrottleRates, ThrottledReplicas};
-pub use tanist_kafka::{
+pub use tanist_kafka_operations::{
     ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
 };
 use tanist_model::basics::ids::{

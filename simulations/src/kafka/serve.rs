@@ -13,8 +13,8 @@ use super::protocol::{Answer, ClusterRequest, Endpoint, LogDirs, Reply, Request}
 use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, scale, timing};
-use tanist_kafka::FetchedEpochEnd;
-use tanist_kafka::read_cost;
+use tanist_kafka_operations::FetchedEpochEnd;
+use tanist_kafka_operations::read_cost;
 use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };

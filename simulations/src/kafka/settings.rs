@@ -10,7 +10,7 @@ use super::Kafka;
 use super::admin::ChangeResult;
 use super::protocol::{NewTopic, ReplicaAssignment, ReplicaSelection, Reply, ThrottledReplicas};
 use super::state::Topic;
-use tanist_kafka::NewSettings;
+use tanist_kafka_operations::NewSettings;
 use tanist_model::basics::ids::{BrokerId, TopicId};
 use tanist_model::change::plan::{SettingOwner, TopicToCreate};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};

@@ -16,9 +16,9 @@ use crate::kafka::protocol::{
 use crate::kafka::spec::{ClusterSpec, Version};
 use crate::process_io::{CheckEvent, ProcessContext, ProcessInput, ProcessOutput};
 use tanist_controller::event::{Event, NodeRole, OperationId};
-use tanist_kafka::ReadSizes;
-use tanist_kafka::preflight::step_status;
-use tanist_kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
+use tanist_kafka_operations::ReadSizes;
+use tanist_kafka_operations::preflight::step_status;
+use tanist_kafka_operations::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::outcome::{NotSentReason, StepRefusal, StepStatus};

@@ -14,7 +14,7 @@ use tanist_controller::event::{Effect, Event, NodeRole, PeerMessage};
 use tanist_controller::requests::router::{Routed, Router};
 use tanist_controller::state::State;
 use tanist_controller::timing::{LocalTimings, TICK_INTERVAL};
-use tanist_kafka::timing::PollIntervals;
+use tanist_kafka_operations::timing::PollIntervals;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::{NodeId, Person, RaftIndex, RequestId};

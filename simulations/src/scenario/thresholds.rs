@@ -6,7 +6,7 @@ use std::fmt;
 use super::settings::within;
 use crate::world::WorldSetup;
 use tanist_failover::policy::Limits;
-use tanist_kafka::ReadSizes;
+use tanist_kafka_operations::ReadSizes;
 
 pub(super) const THRESHOLD_KEYS: [&str; 5] = [
     "page-size",

@@ -9,7 +9,7 @@ use crate::inbox::AlertMessage;
 use crate::kafka::Kafka;
 use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange, Request};
 use crate::world::TimelineEvent;
-use tanist_kafka::NewSettings;
+use tanist_kafka_operations::NewSettings;
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::record::{Body, Record, Withdrawal};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId, TopicId};

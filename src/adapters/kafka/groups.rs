@@ -15,7 +15,7 @@ use super::wire::{
     TopicPartition, WireError, is_denial,
 };
 use crate::adapters::clock;
-use tanist_kafka::Client;
+use tanist_kafka_operations::Client;
 use tanist_model::answer::group::{GroupState, ReadingCost, UnwatchedGroup};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;

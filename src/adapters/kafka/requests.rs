@@ -1,4 +1,4 @@
-//! Sends the requests of [`tanist_kafka`] in Kafka's protocol, and converts names and
+//! Sends the requests of [`tanist_kafka_operations`] in Kafka's protocol, and converts names and
 //! numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,9 @@ use super::wire::{
     TopicOutcome, TopicPartition, TopicView,
 };
 use crate::adapters::clock;
-use tanist_kafka::{CallError, Cause, Peer, Reassignment, Reply, Request, TopicSettings};
+use tanist_kafka_operations::{
+    CallError, Cause, Peer, Reassignment, Reply, Request, TopicSettings,
+};
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::risk::NoOffsetsTopic;
 use tanist_model::basics::ids::{

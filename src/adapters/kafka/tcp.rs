@@ -19,7 +19,7 @@ use super::wire::{
 };
 use crate::adapters::clock;
 use crate::adapters::critical_task::exit_on_panic;
-use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
+use tanist_kafka_operations::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, Term};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::basics::time::Timestamp;

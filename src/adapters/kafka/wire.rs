@@ -63,7 +63,7 @@ pub use reader::Malformed;
 pub use security::{
     HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions,
 };
-pub use tanist_kafka::{ElectionKind, ReplicationFactorChange, is_denial};
+pub use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};

@@ -18,7 +18,7 @@ use crate::adapters::thread_priority::lower_priority;
 use crate::config::Settings;
 use crate::config::sections::TopicMetricNames;
 use tanist_controller::event::GroupSummary;
-use tanist_kafka::Client;
+use tanist_kafka_operations::Client;
 use tanist_model::basics::node_role::NodeRole;
 use tanist_monitor::SharedMonitor;
 use tanist_monitor::groups::{GroupContext, GroupMonitor, GroupReport};

@@ -18,7 +18,7 @@ use tanist_controller::event::{NodeRole, PauseFile, ReadBackResult};
 use tanist_controller::state::State;
 use tanist_controller::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_failover::policy::Policy;
-use tanist_kafka::ApplyError;
+use tanist_kafka_operations::ApplyError;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::{

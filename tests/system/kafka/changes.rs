@@ -10,7 +10,7 @@ use tanist::adapters::kafka::wire::{
 };
 use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist_controller::event::NodeRole;
-use tanist_kafka::ApplyError;
+use tanist_kafka_operations::ApplyError;
 use tanist_lab::{
     Acks, BrokerId, ClusterOptions, KraftMode, LabRequests, Listener, NodeId, Testbed,
 };

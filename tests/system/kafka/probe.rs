@@ -13,7 +13,7 @@ use tanist::adapters::kafka::wire::{
 };
 use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
 use tanist::ports::Probe;
-use tanist_kafka::{Network, Peer, Purpose, Reply, Request};
+use tanist_kafka_operations::{Network, Peer, Purpose, Reply, Request};
 use tanist_lab::{self, Acks, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
 use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_kafka::preflight::second_order;
+use tanist_kafka_operations::preflight::second_order;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::recovery::{PartitionRecovery, RecoveryProgress};
 use tanist_model::failover::fast_failover::OpenRequest;

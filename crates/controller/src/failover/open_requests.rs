@@ -14,7 +14,7 @@ use crate::event::Effect;
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_failover::detect::Process;
-use tanist_kafka::timing::OPEN_REQUEST_MAX;
+use tanist_kafka_operations::timing::OPEN_REQUEST_MAX;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;

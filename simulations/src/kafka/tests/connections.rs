@@ -12,7 +12,7 @@ use crate::kafka::protocol::{
     RecordId, Request,
 };
 use crate::kafka::spec::Version;
-use tanist_kafka::{Reassignment, ReplicationFactorChange};
+use tanist_kafka_operations::{Reassignment, ReplicationFactorChange};
 use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 use tanist_model::kafka::topology::BrokerState;
 

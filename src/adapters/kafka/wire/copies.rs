@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
-use tanist_kafka::FetchedEpochEnd;
+use tanist_kafka_operations::FetchedEpochEnd;
 use tanist_model::basics::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 /// The tagged field `DivergingEpoch` of a partition in the answer to `Fetch`.

@@ -21,7 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, PartitionOutcome, ResponseError, TopicPartition, WireError};
-use tanist_kafka::{ElectionKind, ReplicationFactorChange};
+use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange};
 
 /// The first version of `AlterPartitionReassignments` with `AllowReplicationFactorChange`
 /// (KIP-860).
@@ -47,7 +47,7 @@ pub struct Reassigning {
 
 impl Connection {
     /// Changes replica lists. A partition can occur several times, see
-    /// [`tanist_kafka::Request::Reassign`].
+    /// [`tanist_kafka_operations::Request::Reassign`].
     pub async fn reassign(
         &self,
         orders: &[Order],
@@ -91,7 +91,7 @@ impl Connection {
     }
 
     /// Asks whether Kafka accepts a broker as a replica, see
-    /// [`tanist_kafka::Request::CheckReplica`].
+    /// [`tanist_kafka_operations::Request::CheckReplica`].
     pub async fn check_replica(
         &self,
         partition: TopicPartition,

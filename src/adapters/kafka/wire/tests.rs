@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Decodable;
 use strum::IntoEnumIterator as _;
-use tanist_kafka::FetchedEpochEnd;
+use tanist_kafka_operations::FetchedEpochEnd;
 use tanist_model::basics::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::io::AsyncWriteExt;
 use uuid::Uuid;

@@ -13,7 +13,7 @@ use super::{
     Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError,
     topic_name,
 };
-use tanist_kafka::timing::PARTITIONS_PER_PAGE;
+use tanist_kafka_operations::timing::PARTITIONS_PER_PAGE;
 
 /// Limits the number of pages. They can contain two million partitions, Kafka's own goal for a
 /// cluster.

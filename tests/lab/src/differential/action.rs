@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::request::{HeartbeatEpoch, ScriptRequest};
 use super::state::InitialState;
-use tanist_kafka::{ElectionKind, ReplicationFactorChange};
+use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange};
 use tanist_model::basics::ids::BrokerId;
 
 /// A column of the table: what is done to Kafka once the initial state is reached.

@@ -1,7 +1,7 @@
 //! The admin requests that scripts send to the active controller.
 
 use super::script::FAULTY_BROKER;
-use tanist_kafka::{ElectionKind, ReplicationFactorChange};
+use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange};
 use tanist_model::basics::ids::BrokerId;
 
 /// An admin request in a form that both real Kafka and the model can execute.

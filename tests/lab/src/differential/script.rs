@@ -11,7 +11,7 @@ use super::recording::ReadingStage;
 use super::request::{HeartbeatEpoch, ScriptRequest};
 use super::state::{InitialState, REBALANCE_INTERVAL};
 use super::table;
-use tanist_kafka::ReplicationFactorChange;
+use tanist_kafka_operations::ReplicationFactorChange;
 use tanist_model::basics::ids::BrokerId;
 use tanist_sim::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind};
 use tanist_sim::kafka::spec::Version;

@@ -8,7 +8,7 @@ use crate::differential::request::HeartbeatEpoch;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
 };
-use tanist_kafka::ReplicationFactorChange;
+use tanist_kafka_operations::ReplicationFactorChange;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::plan::TopicToCreate;
 

@@ -1,4 +1,5 @@
-//! Access to Kafka, written once for production and the simulator.
+//! Tanist's operations on Kafka: the probes that read it, and the steps that change it. They are
+//! written once for production and the simulator.
 //!
 //! The code here decides which broker gets a request, what to check before a change, and what a
 //! missing reply means. It reaches Kafka only through the trait [`Network`]: `adapters/kafka`
