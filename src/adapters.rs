@@ -1,17 +1,12 @@
 //! Access to the world outside the process, with one module per neighbour. Adapters have their own
 //! options and do not use `config` or `server`.
 
-pub mod clock;
-pub mod critical_task;
-pub mod http_client;
 pub mod isolation;
 pub mod kafka;
 pub mod language_model;
 pub mod ledger;
-pub mod log_queue;
 pub mod notifier;
 pub mod peers;
 pub mod planner;
 pub mod reloadable;
 pub mod store;
-pub mod thread_priority;

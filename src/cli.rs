@@ -41,8 +41,6 @@ use std::path::Path;
 
 use clap::FromArgMatches as _;
 
-use crate::adapters::http_client::install_ring;
-use crate::adapters::log_queue;
 use crate::command_language::address::ApiAddress;
 use crate::command_language::arguments::{Arguments, Command, KafkaSource, Target};
 use crate::command_language::exit::{CommandError, ExitStatus};
@@ -55,6 +53,8 @@ use client::ApiEndpoint;
 use query::run_query;
 use standard_output::StandardOutput;
 use tanist_model::answer::checkup::ModeSource;
+use tanist_platform::http_client::install_ring;
+use tanist_platform::log_queue;
 use tanist_text::render;
 
 /// Runs the command line and returns the exit status. Errors are printed with all their causes.

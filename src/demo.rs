@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use crate::adapters::clock;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::command_language::simulate::DemoArguments;
@@ -24,6 +23,7 @@ use crate::node::stop_signal;
 use crate::server::http::HttpServer;
 use model::DemoModel;
 use nodes::SimulatedNodes;
+use tanist_platform::clock;
 use tanist_sim::demo::Demo;
 use tanist_sim::reviewer::SimulatedReviewer;
 

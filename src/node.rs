@@ -29,8 +29,6 @@ use tokio::task::JoinHandle;
 use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
-use crate::adapters::clock;
-use crate::adapters::critical_task::exit_on_panic;
 use crate::adapters::isolation::Isolator;
 use crate::adapters::kafka::wire::{Reword, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
@@ -93,6 +91,8 @@ use tanist_model::kafka::login::LoginProblems;
 use tanist_model::operator::access::Refusals;
 use tanist_model::settings::people::UserRole;
 use tanist_monitor::SharedMonitor;
+use tanist_platform::clock;
+use tanist_platform::critical_task::exit_on_panic;
 
 /// How many bytes of the Raft log before the newest snapshot are read into memory.
 const RECOVER_BYTES_MAX: u64 = 4 << 20;

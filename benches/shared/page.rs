@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 /// The commit and the date of a measurement.
 #[derive(Debug, Serialize)]

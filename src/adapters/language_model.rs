@@ -24,12 +24,12 @@ use tokio_util::task::AbortOnDropHandle;
 use self::answer::Answer;
 use self::connection::Connection;
 use self::request::{Workaround, chat_request, review_request, with_workarounds};
-use super::clock;
 use crate::ports::Reviewer;
 pub use exam::exam_questions;
 use tanist_model::failover::review::HouseRule;
 use tanist_model::failover::review::{ModelFailure, NoReview, Review, ReviewAnswer, ReviewBrief};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
+use tanist_platform::clock;
 use tanist_review::skipped_review;
 
 /// How long the model may take for one message of the chat.

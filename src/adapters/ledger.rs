@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::adapters::critical_task::exit_on_panic;
 use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
@@ -21,6 +20,7 @@ use tanist_consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartEr
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 use tanist_model::basics::node_role::NodeRole;
+use tanist_platform::critical_task::exit_on_panic;
 
 /// The name under which the Raft store keeps the [`Checkpoint`].
 pub(crate) const CHECKPOINT_NOTE: &str = "audit-checkpoint";

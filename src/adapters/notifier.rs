@@ -25,12 +25,12 @@ use self::receiver::Message;
 pub use self::receiver::{Receiver, ReceiverKind};
 use self::receiver_task::ReceiverTask;
 use self::silences::keep_silences;
-use super::clock;
 pub use http::DeliveryError;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::sent_alert::{Delivery, SentAlert, SentAlerts};
+use tanist_platform::clock;
 
 /// Where alerts go, and how the messages name this node and its cluster.
 #[derive(Debug, Clone)]

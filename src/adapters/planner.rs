@@ -5,9 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tokio::sync::mpsc;
 
-use super::thread_priority::lower_priority;
 use tanist_controller::event::Event;
 use tanist_controller::planning::PlanningJob;
+use tanist_platform::thread_priority::lower_priority;
 
 /// A plan for a large cluster takes seconds, so the node refuses further requests.
 const WAITING_JOBS_MAX: usize = 8;

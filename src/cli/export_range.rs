@@ -8,7 +8,6 @@ use std::io;
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 
-use crate::adapters::clock;
 use crate::command_language::arguments::ExportPart;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputStyle;
@@ -20,6 +19,7 @@ use tanist_model::basics::ids::RecordIndex;
 use tanist_model::basics::moment::Period;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
+use tanist_platform::clock;
 use tanist_text::render::audit::audit_list::unreadable_text;
 use tanist_text::render::missing_records;
 

@@ -15,7 +15,6 @@ use super::audit_export::copy_records;
 use super::backup;
 use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
 use super::input_file::InputFile;
-use crate::adapters::clock;
 use crate::adapters::ledger::CHECKPOINT_NOTE;
 use crate::adapters::store::audit::AuditStore;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
@@ -34,6 +33,7 @@ use tanist_model::audit::record::{Body, OLDEST_RECORD_VERSION, Record};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Person};
+use tanist_platform::clock;
 
 /// Prepares the first node of a new trio from a backup, or without one from the node's own data.
 pub(super) async fn run(

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use crate::adapters::clock;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
 use crate::command_language::simulate::{ScenarioOutput, Simulation};
 use crate::demo::run_demo;
+use tanist_platform::clock;
 use tanist_sim::bug_scan::{
     BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page,
 };

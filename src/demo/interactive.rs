@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use super::nodes::{SimulatedNodes, access};
 use super::page::{DemoPage, router};
 use super::{DemoOutput, listen, open_browser};
-use crate::adapters::clock;
 use crate::command_language::simulate::DemoArguments;
 use crate::command_language::terminal;
 use crate::node::stop_signal;
 use crate::server::http::PageUnavailable;
 use crate::server::people::People;
+use tanist_platform::clock;
 use tanist_sim::demo::{Demo, DemoReply, DemoView};
 
 /// How often the simulation catches up with the clock.

@@ -14,9 +14,9 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-use crate::adapters::clock;
 use crate::adapters::peers::tls::certificate_name;
 use tanist_model::basics::ids::NodeId;
+use tanist_platform::clock;
 
 pub(crate) const AUTHORITY: &str = "ca.crt";
 

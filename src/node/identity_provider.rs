@@ -16,11 +16,11 @@ use reqwest::Certificate;
 use tokio::sync::Semaphore;
 
 use super::recent::Recent;
-use crate::adapters::http_client::http_client;
 use crate::config::Settings;
 use crate::config::sections::PersonClaim;
 use crate::server::access::{IdentityProvider, SignIn, SignInSecrets};
 use tanist_model::basics::ids::Person;
+use tanist_platform::http_client::http_client;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

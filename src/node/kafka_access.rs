@@ -11,7 +11,6 @@ use x509_parser::objects::{oid_registry, oid2abbrev};
 
 use super::own_certificates::{OwnCertificate, TrioFilesCheck};
 use super::services::permissions::PermissionProblem;
-use crate::adapters::clock;
 use crate::adapters::kafka::wire::{
     ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions,
     Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
@@ -21,6 +20,7 @@ use crate::config::{HostPort, Settings};
 use tanist_model::basics::ids::ClusterId;
 use tanist_model::kafka::login::{CertificateExpiry, LoginProblems, SaslMechanism};
 use tanist_monitor::risks::expiring_certificates;
+use tanist_platform::clock;
 use tanist_text::render::risk_text;
 
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);

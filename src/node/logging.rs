@@ -6,8 +6,8 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::adapters::log_queue;
 use crate::command_language::output::OutputFormat;
+use tanist_platform::log_queue;
 
 /// Starts logging from this level on. The environment variable `TANIST_LOG` sets another filter.
 pub(crate) fn start(output: OutputFormat, level: LevelFilter) -> anyhow::Result<()> {

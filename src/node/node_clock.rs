@@ -3,9 +3,9 @@
 use jiff::civil::DateTime;
 use tokio::sync::watch;
 
-use crate::adapters::clock;
 use tanist_controller::Now;
 use tanist_model::basics::time::Timestamp;
+use tanist_platform::clock;
 
 #[derive(Debug, Clone)]
 pub(crate) enum NodeClock {

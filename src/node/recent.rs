@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
 
-use crate::adapters::clock;
+use tanist_platform::clock;
 
 /// Keeps the last answer. Requests at the same time share one answer.
 #[derive(Debug)]

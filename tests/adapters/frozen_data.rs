@@ -11,8 +11,8 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use serde_json::Value;
-use tanist::adapters::clock;
 use tanist_model::audit::record::{OLDEST_RECORD_VERSION, RECORD_VERSION};
+use tanist_platform::clock;
 
 /// An election takes a few seconds. The rest is a margin for busy machines.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use mock::{Manner, Mock, body, completion, said, status, streamed};
 use serde_json::json;
-use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions, exam_questions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
@@ -18,6 +17,7 @@ use tanist_model::failover::review::{
     NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId,
 };
 use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
+use tanist_platform::clock;
 use tanist_review::exam::RightAnswer;
 use tanist_review::{ProceedReason, ReviewOutcome, system_message, user_message};
 use turns::next_turn;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::alertmanager::Alertmanager;
 use serde_json::json;
-use tanist::adapters::http_client::install_ring;
+use tanist_platform::http_client::install_ring;
 
 use crate::missing;
 

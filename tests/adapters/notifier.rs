@@ -9,7 +9,6 @@ mod server;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tanist::adapters::http_client::install_ring;
 use tanist::adapters::notifier::{
     Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind,
 };
@@ -18,6 +17,7 @@ use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::http_client::install_ring;
 use tokio::sync::{mpsc, watch};
 
 /// 2026-12-21 03:12:05 UTC

@@ -406,7 +406,7 @@ async fn idle_connections_do_not_keep_a_node_out() {
         idle.push(stranger.connect(at_a).await.unwrap());
     }
 
-    let began = tanist::adapters::clock::now();
+    let began = tanist_platform::clock::now();
     let mut b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     b.until(|event| *event == LinkEvent::Up(A)).await;
     b.links.send(A, text_frame("here I am"));

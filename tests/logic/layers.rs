@@ -29,6 +29,9 @@ const LAYERS: &[(&str, u8)] = &[
 /// of its crate, and counts the votes itself.
 const GUARD_MAY_USE: &[&str] = &["guard", "copy_check", "policy", "timing"];
 
+/// The folders of the program's crates that do I/O. All others are pure.
+const WITH_IO: &[&str] = &["crates/platform/", "src/"];
+
 /// What pure code must not contain.
 const IMPURE: &[&str] = &[
     "async",
@@ -36,6 +39,7 @@ const IMPURE: &[&str] = &[
     "tokio",
     "Instant",
     "SystemTime",
+    "tanist_platform",
     "tracing",
     "println",
     "eprintln",
@@ -248,7 +252,7 @@ fn program_does_not_depend_on_rdkafka() {
     }
 }
 
-/// Returns the folders of the crates that the program consists of. All but its own are pure.
+/// Returns the folders of the crates that the program consists of.
 fn program_crates() -> Vec<PathBuf> {
     std::fs::read_dir(source("crates"))
         .unwrap()
@@ -323,7 +327,7 @@ fn forbidden_imports_are_reported() {
     );
     check(
         "src/config.rs",
-        "use crate::adapters::clock;",
+        "use crate::adapters::peers;",
         &["must not use adapters"],
     );
 
@@ -362,7 +366,8 @@ fn violations(name: &str, text: &str) -> Vec<String> {
     let mut found = layer_violations(name, &code);
     // Unit tests stand at the end of a file or in files of their own.
     let is_test = name.contains("tests") || code.contains("#![cfg(test)]");
-    if !name.starts_with("src/") && !is_test {
+    let is_pure = !WITH_IO.iter().any(|folder| name.starts_with(folder));
+    if is_pure && !is_test {
         let product = code.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
         let excepted = |word: &str| {
             EXCEPTIONS

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context as _, bail, ensure};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 use crate::properties::{Library, translate};
 use crate::writer::POLL_TIMEOUT;

@@ -12,7 +12,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::util::Timeout;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 use crate::writer::{POLL_TIMEOUT, record_id};
 use crate::{AckGaps, Activity, MeasureError, Options};

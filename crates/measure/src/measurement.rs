@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use rdkafka::producer::BaseProducer;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 use uuid::Uuid;
 
 use crate::clients::{self, Meter, Progress, spawn};

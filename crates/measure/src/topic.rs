@@ -9,7 +9,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::metadata::Metadata;
 use rdkafka::{Offset, TopicPartitionList};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 use crate::clients::{Meter, spawn};
 use crate::writer::{POLL_TIMEOUT, record_id};

@@ -14,7 +14,7 @@ use rdkafka::client::ClientContext;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 use crate::Progress;
 

@@ -14,7 +14,6 @@ use super::wire::{
     Answer, Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Rights,
     TopicPartition, WireError, is_denial,
 };
-use crate::adapters::clock;
 use tanist_kafka_operations::Client;
 use tanist_model::answer::group::{GroupState, ReadingCost, UnwatchedGroup};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
@@ -23,6 +22,7 @@ use tanist_model::kafka::topology::Topology;
 use tanist_monitor::groups::{
     Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
 };
+use tanist_platform::clock;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

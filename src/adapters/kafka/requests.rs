@@ -12,7 +12,6 @@ use super::wire::{
     PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter,
     TopicOutcome, TopicPartition, TopicView,
 };
-use crate::adapters::clock;
 use tanist_kafka_operations::{
     CallError, Cause, Peer, Reassignment, Reply, Request, TopicSettings,
 };
@@ -33,6 +32,7 @@ use tanist_model::settings::broker::{AUTHORIZER, BROKER_SETTINGS};
 use tanist_model::settings::topic::{
     LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS,
 };
+use tanist_platform::clock;
 
 /// Number of partitions in one request, which then has about 400 kB.
 const PARTITIONS_PER_REQUEST: usize = 10_000;

@@ -17,13 +17,13 @@ use super::requests::{Directory, Exchange};
 use super::wire::{
     Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError,
 };
-use crate::adapters::clock;
-use crate::adapters::critical_task::exit_on_panic;
 use tanist_kafka_operations::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, Term};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, Observation, ProbeError};
+use tanist_platform::clock;
+use tanist_platform::critical_task::exit_on_panic;
 
 /// Reaches real brokers, and remembers the addresses and topic names in their replies.
 #[derive(Debug)]

@@ -25,9 +25,9 @@ use tower::ServiceExt as _;
 
 use super::answer::Answer;
 use super::failure::CallError;
-use crate::adapters::http_client::{http_client, read_body};
 use tanist_model::failover::review::NoReview;
 use tanist_model::operator::chat::ModelTurn;
+use tanist_platform::http_client::{http_client, read_body};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

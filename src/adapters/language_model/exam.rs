@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::LanguageModel;
-use crate::adapters::clock;
 use crate::ports::Reviewer as _;
 use tanist_model::failover::review::exam::ExamResult;
 use tanist_model::failover::review::{ModelFailure, NoReview, ReviewAnswer};
 use tanist_model::operator::chat::ChatMessage;
+use tanist_platform::clock;
 use tanist_review::exam::{CHAT_QUESTION, ExamQuestion};
 
 /// No plan waits longer for its review (`llm.timeout`).

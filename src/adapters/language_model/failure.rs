@@ -6,8 +6,8 @@ use async_openai::error::OpenAIError;
 use serde_json::Value;
 
 use super::answer::text_at;
-use crate::adapters::http_client::root_cause;
 use tanist_model::failover::review::{ModelFailure, NoReview};
+use tanist_platform::http_client::root_cause;
 
 /// The message goes into the audit log, and some servers send a whole web page.
 const MESSAGE_CHARS_MAX: usize = 300;

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::adapters::http_client::{http_client, read_body, root_cause};
 use reqwest::header::{
     AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER,
 };
 use reqwest::{Certificate, Client, Method, Url};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value as Json;
+use tanist_platform::http_client::{http_client, read_body, root_cause};
 
 /// How long a receiver may take to answer. After that, it is unknown whether the message arrived,
 /// and it is sent again.
@@ -306,7 +306,7 @@ mod tests {
 
     #[tokio::test]
     async fn secrets_need_https_except_on_this_machine() {
-        crate::adapters::http_client::install_ring();
+        tanist_platform::http_client::install_ring();
         for url in [
             "http://alerts.example/",
             "http://10.0.0.7:9093",

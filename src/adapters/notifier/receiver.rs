@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use super::http::DeliveryError;
 use super::progress::{AlertUpdate, Updates, Wishes};
-use crate::adapters::clock;
 use tanist_model::operator::sent_alert::{Delivery, SentAlert};
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::clock;
 
 /// A receiver of alerts.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use super::http::DeliveryError;
 use super::progress::{AlertUpdate, Wishes, due_change, note_delivery};
 use super::receiver::Message;
 use super::{NotifierOptions, Receiver, Shared};
-use crate::adapters::clock;
 use tanist_model::operator::sent_alert::{Delivery, SentAlert};
+use tanist_platform::clock;
 
 /// The longest pause that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);

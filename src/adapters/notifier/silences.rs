@@ -17,9 +17,9 @@ use super::http::{DeliveryError, Request, read_secret, send};
 use super::receiver::rfc3339;
 use super::receiver_task::report;
 use super::{NotifierOptions, ReceiverKind, Shared};
-use crate::adapters::clock;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::maintenance::{Maintenance, Maintenances};
+use tanist_platform::clock;
 
 /// How often all silences are compared, in case an instance was down.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -22,9 +22,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::extensions::GeneralName;
 
 use super::handshake::{Reason, Refusal, RefusedBy};
-use crate::adapters::clock;
 use crate::adapters::reloadable::Reloadable;
 use tanist_model::basics::ids::NodeId;
+use tanist_platform::clock;
 
 /// The PEM files that the settings `node.tls` name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::request_handler::RequestHandler;
-use crate::adapters::log_queue;
 use crate::config::sections::TopicMetricNames;
 use crate::node::recent::Recent;
 use crate::server::http::{MonitoringPage, PageUnavailable};
@@ -18,6 +17,7 @@ use tanist_model::basics::ids::{BrokerId, Person, RequestId};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_monitor::AnswerSettings;
+use tanist_platform::log_queue;
 
 /// The event loop mostly answers within a millisecond.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use tokio::sync::{mpsc, watch};
 
-use crate::adapters::clock;
 use crate::adapters::ledger::LedgerHandle;
 use crate::adapters::notifier::{
     Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind, send_sample,
@@ -18,6 +17,7 @@ use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::clock;
 
 const PEER_MESSAGES_MAX: usize = 16;
 

@@ -11,10 +11,8 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
-use crate::adapters::clock;
 use crate::adapters::kafka::wire::Options;
 use crate::adapters::kafka::{GroupReader, TcpNetwork};
-use crate::adapters::thread_priority::lower_priority;
 use crate::config::Settings;
 use crate::config::sections::TopicMetricNames;
 use tanist_controller::event::GroupSummary;
@@ -22,6 +20,8 @@ use tanist_kafka_operations::Client;
 use tanist_model::basics::node_role::NodeRole;
 use tanist_monitor::SharedMonitor;
 use tanist_monitor::groups::{GroupContext, GroupMonitor, GroupReport};
+use tanist_platform::clock;
+use tanist_platform::thread_priority::lower_priority;
 
 /// Consumers commit every 5 s by default, so more readings would show little news.
 const PAUSE_MIN: Duration = Duration::from_secs(10);

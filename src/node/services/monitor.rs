@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::adapters::clock;
 use crate::driver::HistoryUpdate;
 use crate::node::node_clock::NodeClock;
 use tanist_model::failover::observation::Observation;
 use tanist_monitor::SharedMonitor;
+use tanist_platform::clock;
 
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;

@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
 use tanist_model::failover::review::{ModelFailure, NoReview, ReviewBrief};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
+use tanist_platform::clock;
 
 use super::mock::{Manner, Mock, body, completion, events, said, status, streamed};
 use super::{PATIENCE, next_turn, options, reviewer};

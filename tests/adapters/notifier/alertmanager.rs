@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use serde_json::Value as Json;
-use tanist::adapters::clock;
 use tanist::adapters::notifier::{ReceiverKind, send_sample};
 use tanist_model::basics::ids::{BrokerId, Person};
 use tanist_model::basics::time::LogTime;
 use tanist_model::failover::maintenance::Maintenance;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::clock;
 
 use crate::alertmanager::Alertmanager;
 use crate::missing::missing;

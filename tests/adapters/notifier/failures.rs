@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::Value as Json;
-use tanist::adapters::clock;
 use tanist::adapters::notifier::{Receiver, ReceiverKind};
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::clock;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tanist::adapters::clock;
 use tanist::adapters::language_model::LanguageModel;
 use tanist::adapters::ledger::{self, LedgerHandle, LedgerOptions};
 use tanist::adapters::peers::PeerLinks;
@@ -27,6 +26,7 @@ use tanist_model::basics::ids::{
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_platform::clock;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 

@@ -8,8 +8,8 @@ use tokio::time;
 
 use crate::LabError;
 use crate::trio::{CommandOutput, Trio};
-use tanist::adapters::clock;
 use tanist_model::answer::audit::AuditEntry;
+use tanist_platform::clock;
 
 /// The most records that one `audit list` returns.
 const RECORDS_LISTED_MAX: &str = "200";

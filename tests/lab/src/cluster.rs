@@ -25,8 +25,8 @@ use crate::secrets::Secrets;
 use crate::settings::{self, ProcessRoles};
 use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, LabError, Listener, NodeId, format};
-use tanist::adapters::clock;
 use tanist_model::basics::ids::BrokerEpoch;
+use tanist_platform::clock;
 
 /// A Kafka cluster on this machine. Dropping it kills its processes and removes its temporary
 /// files.

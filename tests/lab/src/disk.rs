@@ -17,7 +17,7 @@ use nix::unistd::geteuid;
 use crate::LabError;
 use crate::options::DiskKind;
 use crate::process::{Process, ProcessSpawner};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 /// A mounted file system for one broker's log directory.
 #[derive(Debug)]

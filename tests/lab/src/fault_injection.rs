@@ -13,7 +13,7 @@ use crate::link::{Gate, LinkMode};
 use crate::links::Route;
 use crate::process::Process;
 use crate::{BrokerId, Fault, FaultKind, FaultTarget, LabError, Listener, NodeId};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 impl Cluster {
     /// Injects a fault. Returns the time at which it had begun at all targets.

@@ -15,7 +15,7 @@ use tokio::time;
 
 use crate::link::{Gate, LinkMode};
 use crate::{BrokerId, Direction};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 #[derive(Debug)]
 enum StreamEvent {

@@ -26,7 +26,7 @@ use crate::cluster::Cluster;
 use crate::jars::Jars;
 use crate::settings::FIRST_CONTROLLER_ID;
 use crate::{BrokerId, ControllerId, LabError};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 /// One of three hosts. It has the same number as the Tanist node that runs on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@ use super::LabError;
 use super::jars::cache_folder;
 use super::process::{Process, ProcessSpawner};
 use super::reserved_port::ReservedPort;
-use tanist::adapters::http_client::http_client;
+use tanist_platform::http_client::http_client;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_CHECK_INTERVAL: Duration = Duration::from_millis(100);

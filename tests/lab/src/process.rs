@@ -18,7 +18,7 @@ use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
 use crate::LabError;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 /// Priority (as in `nice`) of controllers, Tanist nodes and proxies. In production they do not
 /// share cores with the brokers and their clients. Without the right to set it, they run with

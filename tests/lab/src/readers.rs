@@ -13,8 +13,8 @@ use tokio::time;
 use crate::LabError;
 use crate::admin::error_chain;
 use crate::trio::Trio;
-use tanist::adapters::clock;
-use tanist::adapters::http_client::install_ring;
+use tanist_platform::clock;
+use tanist_platform::http_client::install_ring;
 
 const READERS: usize = 100;
 const PREVIEWERS: usize = 3;

@@ -28,13 +28,13 @@ use kafka_protocol::records::{
 use uuid::Uuid;
 
 use crate::Acks;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::reader::Reader;
 use tanist::adapters::kafka::wire::{
     Answer, Api, Connection, Decoded, Malformed, ResponseError, TopicPartition, WireError, millis,
     salt_password, topic_name,
 };
 use tanist_model::kafka::login::SaslMechanism;
+use tanist_platform::clock;
 
 /// The fixed ID that Kafka gives to `__cluster_metadata`.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);

@@ -89,7 +89,7 @@ impl Secrets {
         params.not_before = date_time_ymd(2025, 1, 1);
         if let Some(valid_for) = valid_for {
             params.not_after = (std::time::UNIX_EPOCH
-                + Duration::from_millis(tanist::adapters::clock::wall_ms()))
+                + Duration::from_millis(tanist_platform::clock::wall_ms()))
             .into();
             params.not_after += valid_for;
         }

@@ -11,8 +11,8 @@ use crate::{
     Acks, BrokerId, Cluster, ClusterOptions, Direction, Fault, FaultKind, Host, LabError, Listener,
     NetworkKind, TopicPlan,
 };
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
+use tanist_platform::clock;
 
 /// A running cluster, seen by its clients. Prints what it measures. A suite wraps it to add its own
 /// parts, such as a trio.

@@ -26,10 +26,10 @@ use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
 use crate::reserved_port::ReservedPort;
 use crate::wait::Wait;
 use crate::{Host, LabError, Listener, NetworkKind, NodeId, secrets};
-use tanist::adapters::clock;
 use tanist_model::answer::status::{IncidentState, StatusView};
 use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::snapshot::MissingData;
+use tanist_platform::clock;
 
 /// The values of `node.id` in a new trio.
 pub const NODE_IDS: [u8; 3] = [1, 2, 3];

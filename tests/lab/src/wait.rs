@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::LabError;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 #[derive(Debug)]
 pub(crate) struct Wait {

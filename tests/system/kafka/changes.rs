@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
 };
@@ -20,6 +19,7 @@ use tanist_model::change::plan::{
 };
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Step, StepCondition};
+use tanist_platform::clock;
 use tokio::sync::watch;
 
 use crate::alone;

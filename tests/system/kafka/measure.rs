@@ -7,7 +7,6 @@ use clap::Parser as _;
 use rdkafka::ClientConfig;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use tanist::adapters::clock;
 use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan};
 use tanist_measure::cli::{self, Arguments};
 use tanist_measure::properties::{Library, translate};
@@ -15,6 +14,7 @@ use tanist_measure::{
     AckGaps, Activity, ClientStats, Losses, MeasureError, Options, Pause, Report,
     coordinator_partition, count_losses,
 };
+use tanist_platform::clock;
 
 use crate::alone;
 

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange,
     ResponseError, Rights, TopicPartition,
@@ -22,6 +21,7 @@ use tanist_model::failover::observation::{
     ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest,
 };
 use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_platform::clock;
 
 use crate::alone;
 

@@ -7,7 +7,6 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
     TlsOptions, TopicFilter, WireError,
@@ -18,6 +17,7 @@ use tanist_lab::{
     TopicPlan, secrets,
 };
 use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
+use tanist_platform::clock;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::task::JoinHandle;
 

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use strum::IntoEnumIterator as _;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation, Options,
     Order, PartitionView, ReplicaSide, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
@@ -22,6 +21,7 @@ use tanist_lab::requests::{FetchFrom, METADATA_TOPIC_ID};
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
 use tanist_model::change::plan::TopicToCreate;
 use tanist_model::settings::topic::TOPIC_SETTINGS;
+use tanist_platform::clock;
 
 use crate::alone;
 

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, Endpoint, Options, Rights, TopicPartition,
 };
@@ -14,6 +13,7 @@ use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::{ChangeId, NodeId};
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::plan::Action;
+use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, intents, until};
 

@@ -130,7 +130,7 @@ impl Forecast {
             partitions,
         );
         let recovery = probe
-            .first_success(Acks::All, tanist::adapters::clock::now(), PATIENCE / 4)
+            .first_success(Acks::All, tanist_platform::clock::now(), PATIENCE / 4)
             .await;
         let stopped = recovery
             .recovered_after

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use tanist::adapters::clock;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, Fault, FaultKind};
 use tanist_model::answer::status::StatusView;
@@ -11,6 +10,7 @@ use tanist_model::basics::ids::BrokerEpoch;
 use tanist_model::failover::outcome::OutcomeStatus;
 use tanist_model::failover::plan::Origin;
 use tanist_model::kafka::topology::BrokerState;
+use tanist_platform::clock;
 
 use crate::dry_runs::Forecast;
 use crate::testbed::{AutoTestbed, Intent, LoadedTopic, VICTIM, intents, opened, until};

@@ -4,12 +4,12 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use tanist::adapters::clock;
 use tanist_lab::trio::TrioOptions;
 use tanist_lab::{Acks, Cluster, Fault, TopicPlan};
 use tanist_model::audit::record::Body;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::operator::notification::Notification;
+use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, VICTIM, intents, mode_auto, until};
 

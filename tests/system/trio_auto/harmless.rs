@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_lab::client::RawProducer;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, FaultKind, Listener, TopicPlan};
 use tanist_model::audit::record::Body;
 use tanist_model::failover::decision::DecidedAction;
+use tanist_platform::clock;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -15,7 +15,6 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientConfig, Message, TopicPartitionList};
 use serde::de::DeserializeOwned;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::PartitionView;
 use tanist_lab::client::{Probe, RecordLocation, final_read};
 use tanist_lab::{
@@ -27,6 +26,7 @@ use tanist_model::basics::ids::{ChangeId, Offset};
 use tanist_model::change::recovery::{Loss, MissingCopy, PartitionRecovery, RecoveryObstacle};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::snapshot::MissingData;
+use tanist_platform::clock;
 
 use crate::acls::{allow, create_acls};
 use crate::testbed::{AutoTestbed, PATIENCE, until};

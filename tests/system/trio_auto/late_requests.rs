@@ -9,7 +9,6 @@ use std::fs;
 use std::future::Future;
 use std::time::Duration;
 
-use tanist::adapters::clock;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, ClusterOptions, Fault, FaultKind, HaproxyOptions};
 use tanist_model::answer::audit::AuditEntry;
@@ -19,6 +18,7 @@ use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::Action;
+use tanist_platform::clock;
 
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
 use crate::soak_scale::rounds;

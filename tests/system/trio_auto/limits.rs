@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use tanist::adapters::clock;
 use tanist_lab::{Acks, BrokerId, Fault, TopicPlan};
 use tanist_model::basics::ids::{NodeId, PartitionId, TopicId};
 use tanist_model::failover::observation::Reachability;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, PATIENCE, VICTIM, intents, until};
 

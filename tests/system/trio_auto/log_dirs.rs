@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use tanist::adapters::clock;
 use tanist_lab::{Fault, TopicPlan};
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
 

@@ -190,7 +190,7 @@ async fn lose_host(
 
     measurement.reset();
     cluster.repair_host(host).unwrap();
-    let repaired = tanist::adapters::clock::now();
+    let repaired = tanist_platform::clock::now();
     cluster.await_all_brokers_listed(PATIENCE).await.unwrap();
     await_replicas(testbed, &before).await;
     testbed.await_calm().await;

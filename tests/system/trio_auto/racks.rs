@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use tanist::adapters::clock;
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::Rack;
 use tanist_model::operator::notification::Notification;
+use tanist_platform::clock;
 
 use crate::faults::{BEFORE_KAFKA, KILL_WITHIN};
 use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, PATIENCE, VICTIM, intents, opened};

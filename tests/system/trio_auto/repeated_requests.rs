@@ -10,11 +10,11 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::time::Duration;
 
-use tanist::adapters::clock;
 use tanist_lab::{
     Cluster, ClusterOptions, ControllerId, Fault, FaultKind, TANIST_NODES, TopicPlan,
 };
 use tanist_model::failover::snapshot::MissingData;
+use tanist_platform::clock;
 
 use crate::lost_host::{elect_preferred_leaders, recommended_settings};
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};

@@ -7,10 +7,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, TopicPlan};
+use tanist_platform::clock;
 use tanist_sim::sim_rng::SimRng;
 
 use crate::drain::throttles;

@@ -5,11 +5,11 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Instant;
 
-use tanist::adapters::clock;
 use tanist_lab::client::SteadyLoad;
 use tanist_lab::{
     BrokerId, ClusterOptions, ControllerId, Fault, FaultKind, KraftMode, Testbed, TopicPlan,
 };
+use tanist_platform::clock;
 use tokio::process::{Child, Command};
 
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, mode_auto, until};

@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
-use tanist::adapters::clock;
 use tanist_lab::trio::TrioOptions;
 use tanist_lab::{Cluster, ClusterOptions, LabError, NetworkKind, Site, Testbed};
+use tanist_platform::clock;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 

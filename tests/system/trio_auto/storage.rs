@@ -6,8 +6,8 @@ use std::process::Command;
 
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
-use tanist::adapters::clock;
 use tanist_lab::{ClusterOptions, Fault, TopicPlan};
+use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, until};
 

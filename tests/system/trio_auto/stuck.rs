@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use tanist::adapters::clock;
 use tanist_lab::{Acks, BrokerId, Fault, FaultKind, TopicPlan};
 use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_platform::clock;
 
 use crate::gray::{cut_off_followers, inject, spread_load};
 use crate::shapes::start_producers;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::time::{Duration, Instant};
 
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
 use tanist_lab::client::{LoadReport, SteadyLoad};
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
@@ -19,6 +18,7 @@ use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::Outcome;
 use tanist_model::failover::plan::Plan;
 use tanist_model::kafka::topology::BrokerState;
+use tanist_platform::clock;
 
 pub(crate) const VICTIM: BrokerId = BrokerId(1);
 pub(crate) const PARTITIONS: i32 = 6;

@@ -1,12 +1,12 @@
 //! Elections under a replication throttle that another tool has left below the traffic.
 
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Configured;
 use tanist_lab::{Acks, BrokerId, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_platform::clock;
 
 use crate::gray::{inject, spread_load};
 use crate::testbed::{AutoTestbed, VICTIM, intents, until};

@@ -1,7 +1,7 @@
 //! Questions about the cluster before, during and after the failure of a broker.
 
 use jiff::Timestamp;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};

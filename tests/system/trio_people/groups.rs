@@ -19,7 +19,6 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name,
 };
@@ -28,6 +27,7 @@ use tanist_lab::{
     Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, TopicPlan,
 };
 use tanist_model::answer::group::{GroupsView, LagCause, MissingEvidence, Standing};
+use tanist_platform::clock;
 use tokio::net::TcpStream;
 
 use crate::acls::{allow, create_acls, exchange};

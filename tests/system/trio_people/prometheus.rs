@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
-use tanist::adapters::http_client::install_ring;
 use tanist_lab::trio::NODE_IDS;
+use tanist_platform::http_client::install_ring;
 
 use crate::groups::commit_as;
 use crate::missing::missing;

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
 use tanist_lab::NodeId;
 use tanist_lab::link::Gate;
 use tanist_lab::trio::NODE_IDS;
+use tanist_platform::clock;
 
 use crate::test_trio::{TestTrio, kind, options, verdict};
 use crate::testbed::{BEFORE_KAFKA, PATIENCE, PeopleTestbed, VICTIM, until, with_testbed};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use tanist::adapters::clock;
 use tanist_lab::trio::{CommandOutput, NODE_IDS, Trio, TrioOptions};
+use tanist_platform::clock;
 use tempfile::TempDir;
 
 use crate::testbed::{PATIENCE, PeopleTestbed, VICTIM, until};

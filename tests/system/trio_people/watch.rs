@@ -8,11 +8,11 @@ use std::process::{Child, Command, Output, Stdio};
 use reqwest::header::{AUTHORIZATION, COOKIE, HeaderName, SET_COOKIE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
-use tanist::adapters::clock;
-use tanist::adapters::http_client::install_ring;
 use tanist_lab::{
     Authorization, BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId, TopicPlan,
 };
+use tanist_platform::clock;
+use tanist_platform::http_client::install_ring;
 
 use crate::acls::{allow, create_acls};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};

@@ -340,7 +340,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
         .until(|_| (client.brokers().len() == 2).then_some(()))
         .await;
     watch.observations.clear();
-    let now = crate::adapters::clock::timestamp();
+    let now = tanist_platform::clock::timestamp();
     watch
         .until(|observation| (observation.at.since(now) >= Duration::from_secs(1)).then_some(()))
         .await;
@@ -468,7 +468,7 @@ async fn requested_probe_is_sent_at_once() {
     watch
         .until(|observation| matches!(&observation.fact, Fact::Offsets(_)).then_some(()))
         .await;
-    let requested_at = crate::adapters::clock::timestamp();
+    let requested_at = tanist_platform::clock::timestamp();
     watch.probe.request(ProbeRequest::Quorum {
         excluded: [].into(),
     });
@@ -500,7 +500,7 @@ async fn healthy_broker_gets_at_most_eight_requests_a_second() {
     let fakes = Fakes::start(2).await;
     let mut watch = fakes.probe();
     watch.warm_up(2).await;
-    let started_at = crate::adapters::clock::timestamp();
+    let started_at = tanist_platform::clock::timestamp();
     let before: Vec<u32> = fakes
         .brokers
         .iter()

@@ -20,8 +20,8 @@ use super::{
     Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError, Rights,
     Security, Sent, Touch, Traffic, WireError, is_denial, tls, transport, versions,
 };
-use crate::adapters::clock;
 use tanist_model::kafka::login::LoginFailure;
+use tanist_platform::clock;
 
 /// Number of requests that may wait. Kafka serves one request per connection at a time, so if more
 /// are waiting, the node hangs.

@@ -18,8 +18,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::login::{Login, LoginEnd};
 use super::transport::ByteStream;
 use super::{CloseReason, Closed, Malformed, Sent};
-use crate::adapters::clock;
 use tanist_model::kafka::login::LoginFailure;
+use tanist_platform::clock;
 
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_BYTES: usize = 4;

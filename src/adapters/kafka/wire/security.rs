@@ -20,8 +20,8 @@ use super::token::{
     self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions,
 };
 use super::{Endpoint, SECTION};
-use crate::adapters::clock;
 use tanist_model::kafka::login::{CertificateExpiry, LoginFailure, SaslMechanism};
+use tanist_platform::clock;
 
 /// How often the files are compared with what is in use. Kubernetes replaces whole directories by
 /// links, which a watch on a file would miss.

@@ -24,8 +24,8 @@ use super::{
     Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security,
     SecurityOptions, TlsOptions, WireError,
 };
-use crate::adapters::clock;
 use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
+use tanist_platform::clock;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

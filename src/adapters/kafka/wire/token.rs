@@ -13,9 +13,9 @@ use serde::Deserialize;
 
 use super::SECTION;
 use super::security::{LoginError, SaslOptions};
-use crate::adapters::clock;
-use crate::adapters::http_client::{http_client, read_body, root_cause};
 use tanist_model::kafka::login::LoginFailure;
+use tanist_platform::clock;
+use tanist_platform::http_client::{http_client, read_body, root_cause};
 
 /// Limits one request to the identity provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::{CloseReason, Obstacle, Security, WireError, tls};
-use crate::adapters::clock;
+use tanist_platform::clock;
 
 /// The address of a listener. The host is a name or an IP address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 use thiserror::Error;
 
-use crate::adapters::clock;
+use tanist_platform::clock;
 
 /// The size of sled's page cache in bytes. The history is read rarely, and sled uses several times
 /// this amount: with 50,000 records of 1 KiB, the process took 33 MB with 1 MiB here, and 50 MB

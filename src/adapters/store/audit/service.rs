@@ -8,8 +8,8 @@ use super::engine::EngineError;
 use super::folder::{Folder, FolderState, RESERVE_BYTES, SpaceShortage};
 use super::history::{History, HistoryError};
 use super::{AuditError, Identity, NewRecord, OpenError, OpenedStore, StoreCondition};
-use crate::adapters::thread_priority::lower_priority;
 use tanist_model::basics::chain::ChainHead;
+use tanist_platform::thread_priority::lower_priority;
 
 pub(super) type Job = Box<dyn FnOnce(&mut Service) + Send>;
 

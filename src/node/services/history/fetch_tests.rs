@@ -290,7 +290,7 @@ async fn next_report(node: &mut History) -> AuditReport {
 async fn commit_gap(node: &mut History, gap: AuditGap) {
     let earlier = Vec::new();
     let record = record(
-        crate::adapters::clock::wall_ms(),
+        tanist_platform::clock::wall_ms(),
         Body::AuditGap { gap, earlier },
     );
     let bytes = to_canonical_bytes(&record).unwrap();

@@ -27,7 +27,7 @@ use crate::{LabError, Site};
 use measurement::{Measurement, runs_of};
 use plan::{BrokerFault, PlannedRun, Row};
 use report::Overview;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 use testbed::BenchTestbed;
 
 const NAME: &str = "clients";

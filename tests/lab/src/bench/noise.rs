@@ -13,7 +13,7 @@ use super::results::{self, BenchArgs, Results, RunConditions};
 use super::{origin, page};
 use crate::client::{BatchLoad, Traffic};
 use crate::{Cluster, ClusterOptions, LabError, NetworkKind, Site};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 const NAME: &str = "noise";
 

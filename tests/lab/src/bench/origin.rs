@@ -7,7 +7,7 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 
 use crate::LabError;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 /// As many as `tanist --version` prints.
 const COMMIT_DIGITS: usize = 8;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::cluster::JVM_OPTIONS;
 use crate::process::Process;
 use crate::{Cluster, LabError, Listener};
-use tanist::adapters::clock;
 use tanist_measure::{AckGaps, ClientStats};
+use tanist_platform::clock;
 
 /// Dropping it ends its process.
 #[derive(Debug)]

@@ -21,11 +21,11 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::util::Timeout;
 
 use crate::LabError;
-use tanist::adapters::clock;
 use tanist_measure::writer::{
     Deliveries, DeliveryRecorder, POLL_TIMEOUT, RecordLocation, WritePlan, produce,
 };
 use tanist_measure::{AckGaps, ClientStats};
+use tanist_platform::clock;
 
 /// Where and how fast a [`SteadyLoad`] writes and reads.
 #[derive(Debug, Clone)]

@@ -18,13 +18,13 @@ use crate::options::{ClusterOptions, Login};
 use crate::trio::{CommandOutput, Trio, TrioOptions};
 use crate::wait::Wait;
 use crate::{BrokerId, Fault, LabError, Listener, ModelServer, TANIST_NODES};
-use tanist::adapters::clock;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{IncidentId, TopicId};
 use tanist_model::failover::plan::Origin;
 use tanist_model::failover::review::ReviewAnswer;
 use tanist_model::kafka::login::SaslMechanism;
+use tanist_platform::clock;
 use tanist_text::render::review_lines;
 
 /// Long enough for JVMs on a busy machine.

@@ -25,7 +25,7 @@ use crate::differential::state::REBALANCE_INTERVAL;
 use crate::differential::{CellBatch, CellRecord, ClusterKind, Recording};
 use crate::options::{ClusterOptions, DiskKind, KAFKA_DEFAULT, KafkaTimeouts, KraftMode};
 use batch_runner::BatchRunner;
-use tanist::adapters::clock;
+use tanist_platform::clock;
 use tanist_sim::kafka::spec::Version;
 
 #[derive(Debug, Args)]

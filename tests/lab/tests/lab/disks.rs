@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use tanist::adapters::clock;
 use tanist_lab::client::Probe;
 use tanist_lab::{
     Acks, BrokerId, Cluster, ClusterOptions, DiskKind, Fault, KraftMode, LabError, Listener,
     TopicPlan,
 };
+use tanist_platform::clock;
 
 use crate::alone::alone;
 use crate::missing::missing;

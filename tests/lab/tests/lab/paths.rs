@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Connection, Endpoint, Options, Rights, TopicFilter, TopicView,
 };
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Cluster, Fault, Listener};
+use tanist_platform::clock;
 
 const FAULTY: BrokerId = BrokerId(1);
 const HEALTHY: BrokerId = BrokerId(2);

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use tanist::adapters::clock;
 use tanist_lab::client::Probe;
 use tanist_lab::control::Description;
 use tanist_lab::{Acks, Listener, NodeId};
+use tanist_platform::clock;
 
 use crate::alone::alone;
 

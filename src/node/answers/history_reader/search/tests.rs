@@ -4,7 +4,6 @@ use tempfile::TempDir;
 use tokio::sync::watch;
 
 use super::*;
-use crate::adapters::clock;
 use crate::command_language::arguments::read_request;
 use crate::node::services::history::new_record;
 use crate::node::test_parts::{cluster, record, store};
@@ -15,6 +14,7 @@ use tanist_model::basics::ids::{NodeId, Person, RequestId};
 use tanist_model::fixture::{PLAN, history};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
+use tanist_platform::clock;
 use tanist_text::render::audit::audit_list::csv_rows;
 use tanist_text::render::{self, Style};
 

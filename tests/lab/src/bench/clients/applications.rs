@@ -10,9 +10,9 @@ use crate::bench::environment::{WARM_UP_TIMEOUT, millis};
 use crate::client::JavaProducer;
 use crate::wait::Wait;
 use crate::{Cluster, LabError, Listener};
-use tanist::adapters::clock;
 use tanist_measure::{Activity, Measurement, Options, PAUSE_MIN};
 use tanist_model::kafka::timeouts;
+use tanist_platform::clock;
 
 /// Each client has its own topic, because `tanist-measure` refuses one with other records.
 pub(super) const LIBRDKAFKA_TOPIC: &str = "librdkafka";

@@ -24,7 +24,7 @@ use crate::folder::Folder;
 use crate::process::Process;
 use crate::wait::Wait;
 use crate::{Cluster, LabError, Listener, Site};
-use tanist::adapters::clock;
+use tanist_platform::clock;
 
 const NAME: &str = "applications";
 

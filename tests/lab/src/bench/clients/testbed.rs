@@ -25,10 +25,10 @@ use crate::{
     BrokerId, ClusterOptions, DiskKind, Fault, Host, KafkaTimeouts, KraftMode, LabError, Listener,
     NetworkKind, Testbed, TopicPlan, audit_records,
 };
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::kafka::timeouts;
+use tanist_platform::clock;
 
 /// The broker that fails, unless the fault depends on the active controller.
 pub(super) const VICTIM: BrokerId = BrokerId(1);

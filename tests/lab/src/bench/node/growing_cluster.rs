@@ -18,8 +18,8 @@ use crate::folder::Folder;
 use crate::options::ClusterOptions;
 use crate::trio::{NODE_IDS, Trio};
 use crate::{BrokerId, Fault, LabError, Listener, NodeId, audit_records, readers};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
+use tanist_platform::clock;
 
 const REPLICATED_TOPICS: u32 = 6;
 const VICTIM: BrokerId = BrokerId(1);

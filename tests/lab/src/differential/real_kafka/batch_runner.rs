@@ -22,11 +22,11 @@ use crate::differential::{
     ScriptRequest,
 };
 use crate::{Acks, LabError, LabRequests, Listener};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, TopicFilter, TopicPartition, WireError};
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::change::plan::TopicToCreate;
 use tanist_model::kafka::topology::BrokerState;
+use tanist_platform::clock;
 use tanist_sim::kafka::spec::Version;
 
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);

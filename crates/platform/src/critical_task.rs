@@ -15,7 +15,7 @@ impl Drop for ExitOnPanic {
             tracing::error!(
                 "a task has panicked, so this node stops; report the message above as a bug"
             );
-            super::log_queue::flush();
+            crate::log_queue::flush();
             std::process::exit(1);
         }
     }
@@ -46,7 +46,7 @@ mod tests {
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args([
             "--exact",
-            "adapters::critical_task::tests::panic_in_a_critical_task_ends_the_process",
+            "critical_task::tests::panic_in_a_critical_task_ends_the_process",
             "--nocapture",
         ]);
         let output = child.env(IS_CHILD, "1").output().unwrap();

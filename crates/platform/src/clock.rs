@@ -1,4 +1,4 @@
-//! The clock of the adapters. The pure crates must not call it, and receive the time as an
+//! The only code that reads a clock. The pure crates must not call it, and receive the time as an
 //! argument.
 
 use std::time::{Duration, Instant};
@@ -47,7 +47,7 @@ pub fn utc_of(wall_ms: u64) -> jiff::civil::DateTime {
         .datetime()
 }
 
-pub(super) fn wall_time(wall_ms: u64) -> jiff::Timestamp {
+pub fn wall_time(wall_ms: u64) -> jiff::Timestamp {
     i64::try_from(wall_ms)
         .ok()
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok())

@@ -26,7 +26,7 @@ pub fn install_ring() {
 }
 
 /// Reads the body of a response, but stops soon after `bytes_max`.
-pub(super) async fn read_body(
+pub async fn read_body(
     mut response: Response,
     bytes_max: usize,
 ) -> Result<Vec<u8>, reqwest::Error> {
@@ -41,7 +41,7 @@ pub(super) async fn read_body(
 
 /// Returns the innermost cause, such as "connection refused". reqwest's own message says little and
 /// contains the URL.
-pub(super) fn root_cause(mut error: &dyn std::error::Error) -> String {
+pub fn root_cause(mut error: &dyn std::error::Error) -> String {
     while let Some(cause) = error.source() {
         error = cause;
     }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::clock;
+use crate::clock;
 
 /// Room for thousands of lines, which outlasts a restart of the program that reads them.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
@@ -203,7 +203,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::adapters::critical_task::ExitOnPanic;
+    use crate::critical_task::ExitOnPanic;
 
     const IS_CHILD: &str = "TANIST_TEST_LOG_QUEUE";
     const PATIENCE: Duration = Duration::from_secs(20);
@@ -232,7 +232,7 @@ mod tests {
 
         Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
-            .arg(format!("adapters::log_queue::tests::{test}"))
+            .arg(format!("log_queue::tests::{test}"))
             .env(IS_CHILD, "1")
             .env("RUST_BACKTRACE", "0")
             .stdout(Stdio::null())
