@@ -9,4 +9,3 @@ pub mod notifier;
 pub mod peers;
 pub mod planner;
 pub mod reloadable;
-pub mod store;

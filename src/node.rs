@@ -38,9 +38,6 @@ use crate::adapters::notifier::Notifier;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal};
 use crate::adapters::planner::Planners;
 use crate::adapters::reloadable::Reloadable;
-use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
-use crate::adapters::store::events::EventFiles;
-use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::command_language::address::{self, TlsError};
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
@@ -93,6 +90,9 @@ use tanist_model::settings::people::UserRole;
 use tanist_monitor::SharedMonitor;
 use tanist_platform::clock;
 use tanist_platform::critical_task::exit_on_panic;
+use tanist_store::audit::{AuditOptions, AuditStore, Identity};
+use tanist_store::events::EventFiles;
+use tanist_store::redb_log::{RaftStore, StoreOwner};
 
 /// How many bytes of the Raft log before the newest snapshot are read into memory.
 const RECOVER_BYTES_MAX: u64 = 4 << 20;

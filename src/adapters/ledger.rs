@@ -14,13 +14,13 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
-use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
 use tanist_consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_platform::critical_task::exit_on_panic;
+use tanist_store::redb_log::{RaftStore, StoreError};
 
 /// The name under which the Raft store keeps the [`Checkpoint`].
 pub(crate) const CHECKPOINT_NOTE: &str = "audit-checkpoint";
@@ -307,10 +307,10 @@ impl SentFrames {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapters::store::redb_log::StoreOwner;
     use tanist_consensus::RecoveredState;
     use tanist_consensus::wire::{MessageKind, RaftPeerMessage};
     use tanist_model::basics::ids::ClusterId;
+    use tanist_store::redb_log::StoreOwner;
 
     #[tokio::test]
     async fn faulted_store_stops_and_refuses_to_start_again() {

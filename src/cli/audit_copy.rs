@@ -9,7 +9,6 @@ use serde_json::json;
 use super::export_range::{ExportRange, marked_header};
 use super::input_file::InputFile;
 use super::{audit_export, backup};
-use crate::adapters::store::audit::{export_folder, verify_folder};
 use crate::command_language::arguments::ExportPart;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
@@ -17,6 +16,7 @@ use crate::node::data_dir::TemporaryFolder;
 use tanist_model::audit::export::{ExportHeader, from_line, gap_from_line, verify_export};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::RecordIndex;
+use tanist_store::audit::{export_folder, verify_folder};
 use tanist_text::render;
 
 const WITHOUT_HEAD: &str = "To notice a rewritten log or missing records at its end, add --head \

@@ -11,7 +11,6 @@ use tokio::sync::watch;
 
 use super::input_file::InputFile;
 use super::query::export_csv;
-use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::command_language::address::AskError;
 use crate::command_language::arguments::Query;
 use crate::command_language::exit::ExitStatus;
@@ -34,6 +33,7 @@ use tanist_model::basics::ids::{ClusterId, NodeId, Term};
 use tanist_model::basics::moment::Period;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
+use tanist_store::audit::{AuditOptions, AuditStore, Identity};
 use tanist_text::render::{time_text, unknown_period};
 
 pub(super) async fn ask(

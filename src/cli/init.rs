@@ -6,7 +6,6 @@ use anyhow::Context;
 use uuid::Uuid;
 
 use super::standard_output::StandardOutput;
-use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
@@ -15,6 +14,7 @@ use crate::node::data_dir::{CLUSTER_FILE, raft_dir};
 use crate::node::kafka_access::{KafkaAccess, query_cluster_id};
 use tanist_consensus::{Admission, Members, RecoveredState, raft_id};
 use tanist_model::basics::ids::ClusterId;
+use tanist_store::redb_log::{RaftStore, StoreOwner};
 use tanist_text::render;
 
 /// Prepares an empty node. Once it runs, it joins its trio, or founds one with two other empty

@@ -16,8 +16,6 @@ use super::backup;
 use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
 use super::input_file::InputFile;
 use crate::adapters::ledger::CHECKPOINT_NOTE;
-use crate::adapters::store::audit::AuditStore;
-use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
@@ -34,6 +32,8 @@ use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Person};
 use tanist_platform::clock;
+use tanist_store::audit::AuditStore;
+use tanist_store::redb_log::{RaftStore, StoreOwner};
 
 /// Prepares the first node of a new trio from a backup, or without one from the node's own data.
 pub(super) async fn run(

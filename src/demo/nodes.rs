@@ -15,8 +15,6 @@ use super::groups::simulate_groups;
 use super::listen;
 use super::model::DemoModel;
 use crate::adapters::language_model::LanguageModel;
-use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
-use crate::adapters::store::events::EventFiles;
 use crate::command_language::respondent::request_id;
 use crate::command_language::terminal::program;
 use crate::config::{self, Settings};
@@ -49,6 +47,8 @@ use tanist_model::settings::changeable::ChangedSettings;
 use tanist_model::settings::people::UserRole;
 use tanist_sim::demo::{Demo, NODES};
 use tanist_sim::reviewer::OpenReview;
+use tanist_store::audit::{AuditOptions, AuditStore, Identity};
+use tanist_store::events::EventFiles;
 
 /// How often the simulation goes on while a question waits for its answer.
 const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -12,14 +12,14 @@ use super::services::history::new_record;
 use crate::adapters::ledger::{self, LedgerOptions, StartedLedger};
 use crate::adapters::peers::tls::certificate_name;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, TlsFiles};
-use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity, NewRecord, OpenedStore};
-use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use tanist_consensus::{Admission, Members, PeerOptions, RecoveredState};
 use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Digest, NodeId, Term};
 use tanist_model::basics::time::LogTime;
+use tanist_store::audit::{AuditOptions, AuditStore, Identity, NewRecord, OpenedStore};
+use tanist_store::redb_log::{RaftStore, StoreOwner};
 
 pub(super) type Links = (PeerLinks, mpsc::Receiver<LinkEvent>);
 

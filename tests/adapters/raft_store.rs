@@ -9,9 +9,9 @@ mod writer;
 
 use std::fs;
 
-use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
 use tanist_consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite, TrioId};
 use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex, Term};
+use tanist_store::redb_log::{RaftStore, StoreError, StoreOwner};
 use writer::{first, owner, persist, prepared};
 
 #[test]

@@ -30,7 +30,7 @@ const LAYERS: &[(&str, u8)] = &[
 const GUARD_MAY_USE: &[&str] = &["guard", "copy_check", "policy", "timing"];
 
 /// The folders of the program's crates that do I/O. All others are pure.
-const WITH_IO: &[&str] = &["crates/platform/", "src/"];
+const WITH_IO: &[&str] = &["crates/platform/", "crates/store/", "src/"];
 
 /// What pure code must not contain.
 const IMPURE: &[&str] = &[
@@ -40,6 +40,7 @@ const IMPURE: &[&str] = &[
     "Instant",
     "SystemTime",
     "tanist_platform",
+    "tanist_store",
     "tracing",
     "println",
     "eprintln",

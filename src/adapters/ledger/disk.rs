@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{CHECKPOINT_NOTE, Checkpoint};
-use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use tanist_consensus::{Persist, PersistToken};
 use tanist_platform::clock;
 use tanist_platform::critical_task::ExitOnPanic;
+use tanist_store::redb_log::{RaftStore, StoreError};
 
 #[derive(Debug)]
 pub(super) enum DiskResult {

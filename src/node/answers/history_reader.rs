@@ -14,7 +14,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::adapters::ledger::LedgerHandle;
-use crate::adapters::store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
 use crate::node::services::alerts::receiver_problems;
 use crate::node::services::permissions::PermissionProblem;
 use tanist_consensus::{Members, name_of};
@@ -31,6 +30,7 @@ use tanist_model::basics::moment::Period;
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
+use tanist_store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
 
 /// How many of the newest records are always read. In a calm cluster this is about a day.
 const RECENT_RECORDS_MAX: usize = 500;

@@ -9,7 +9,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::history_reader::{HistoryReader, history_unavailable};
 use crate::adapters::language_model::LanguageModel;
-use crate::adapters::store::events::EventFiles;
 use crate::command_language::assistant::chat_tools;
 use crate::command_language::conversation::add_effects;
 use crate::config::sections::AlertsSection;
@@ -45,6 +44,7 @@ use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody};
 use tanist_model::settings::changeable::HOUSE_RULES;
 use tanist_monitor::risks::expiring_certificates;
 use tanist_monitor::{AnswerSettings, SharedMonitor};
+use tanist_store::events::EventFiles;
 use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
 use tanist_text::render::{add_leadership, consumer_groups, past_partition};

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::adapters::store::events::EventFiles;
 use crate::node::node_clock::NodeClock;
 use tanist_failover::policy::Mode;
 use tanist_model::answer::advice::Advice;
@@ -19,6 +18,7 @@ use tanist_monitor::SharedMonitor;
 use tanist_monitor::events::{ClusterState, LateReadings, changes, past_state, select};
 use tanist_monitor::pauses::PauseHistory;
 use tanist_platform::clock;
+use tanist_store::events::EventFiles;
 use tanist_text::render::moment_ms;
 
 /// Changes that are undone within this time may not be recorded.

@@ -17,9 +17,6 @@ use tokio::time::MissedTickBehavior;
 
 use crate::adapters::ledger::{Checkpoint, LedgerHandle};
 use crate::adapters::peers::PeerFrame;
-use crate::adapters::store::audit::{
-    AuditError, AuditStore, IndexKeys, NewRecord, OpenError, OpenedStore, PageLimit, StoreCondition,
-};
 use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::{HistoryChunk, HistoryRequest};
 use tanist_controller::event::{AuditReport, CommittedRecord};
@@ -28,6 +25,9 @@ use tanist_model::audit::record::Record;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{NodeId, RaftIndex, RecordIndex};
+use tanist_store::audit::{
+    AuditError, AuditStore, IndexKeys, NewRecord, OpenError, OpenedStore, PageLimit, StoreCondition,
+};
 
 /// How often the audit log is synced to disk. After each sync, Raft can drop the log entries that
 /// it covers.

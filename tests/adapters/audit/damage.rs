@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use tanist::adapters::store::audit::{AuditError, OpenedStore, StoreCondition};
 use tanist_model::basics::chain::{ChainCheck, ChainHead};
+use tanist_store::audit::{AuditError, OpenedStore, StoreCondition};
 
 use crate::audit::fixture::{TestRng, after, all, copy, files, head_of, make, open, run};
 

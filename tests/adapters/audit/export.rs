@@ -7,14 +7,14 @@ use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 
-use tanist::adapters::store::audit::{
-    AuditQuery, AuditStore, IndexKeys, NewRecord, RecordFilter, StoreCondition, export_folder,
-    verify_folder,
-};
 use tanist_model::audit::export::{ExportHeader, read_lines, to_line, verify_export};
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::{ChainCheck, ChainHead, ChainedRecord};
+use tanist_store::audit::{
+    AuditQuery, AuditStore, IndexKeys, NewRecord, RecordFilter, StoreCondition, export_folder,
+    verify_folder,
+};
 
 use crate::audit::fixture::{after, head_of, open, run};
 

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::thread;
 
 use nix::unistd::{Uid, setfsuid};
-use tanist::adapters::store::audit::{AuditError, OpenError, StoreCondition};
 use tanist_model::basics::chain::{ChainCheck, ChainHead};
+use tanist_store::audit::{AuditError, OpenError, StoreCondition};
 
 use crate::audit::fixture::{after, head_of, make, open, run};
 use crate::missing::missing;

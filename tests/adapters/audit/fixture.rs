@@ -6,15 +6,15 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tanist::adapters::store::audit::{
-    AuditOptions, AuditQuery, AuditStore, Identity, IndexKeys, NewRecord, OpenError, OpenedStore,
-    PageLimit,
-};
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId,
 };
 use tanist_model::basics::time::LogTime;
+use tanist_store::audit::{
+    AuditOptions, AuditQuery, AuditStore, Identity, IndexKeys, NewRecord, OpenError, OpenedStore,
+    PageLimit,
+};
 
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()

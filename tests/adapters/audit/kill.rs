@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use tanist::adapters::store::audit::StoreCondition;
 use tanist_model::basics::chain::{ChainCheck, ChainHead};
+use tanist_store::audit::StoreCondition;
 
 use crate::audit::fixture::{TestRng, after, all, open, run};
 

@@ -3,15 +3,15 @@
 use std::fs;
 use std::path::PathBuf;
 
-use tanist::adapters::store::audit::{
-    AuditError, AuditQuery, AuditStore, OpenError, PageLimit, RecordFilter, SortOrder,
-    StoreCondition,
-};
 use tanist_model::basics::chain::{ChainCheck, ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId,
 };
 use tanist_model::basics::time::LogTime;
+use tanist_store::audit::{
+    AuditError, AuditQuery, AuditStore, OpenError, PageLimit, RecordFilter, SortOrder,
+    StoreCondition,
+};
 
 use crate::audit::fixture::{after, all, files, head_of, keys, make, open, options, run};
 
@@ -355,13 +355,13 @@ fn wrong_history_is_replaced_from_another_node() {
                 .await
                 .expect("a page");
 
-            let records =
-                page.links
-                    .into_iter()
-                    .map(|link| tanist::adapters::store::audit::NewRecord {
-                        keys: keys(link.index.0),
-                        link,
-                    });
+            let records = page
+                .links
+                .into_iter()
+                .map(|link| tanist_store::audit::NewRecord {
+                    keys: keys(link.index.0),
+                    link,
+                });
             store.append(records.collect()).await.expect("appended");
         }
 

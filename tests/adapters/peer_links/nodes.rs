@@ -9,7 +9,6 @@ use std::time::Duration;
 use tanist::adapters::language_model::LanguageModel;
 use tanist::adapters::ledger::{self, LedgerHandle, LedgerOptions};
 use tanist::adapters::peers::PeerLinks;
-use tanist::adapters::store::redb_log::{RaftStore, StoreOwner};
 use tanist::driver::{Driver, Inputs, Outputs, PendingRequest, Ports, StopReason};
 use tanist::ports::{Actuator, Applied, Probe};
 use tanist_consensus::{PeerOptions, PeerStatus, RaftRole, RecoveredState};
@@ -27,6 +26,7 @@ use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_platform::clock;
+use tanist_store::redb_log::{RaftStore, StoreOwner};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 

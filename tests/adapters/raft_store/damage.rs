@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use tanist::adapters::store::redb_log::{RaftStore, StoreError};
+use tanist_store::redb_log::{RaftStore, StoreError};
 
 use crate::raft_store::writer::{holds, owner, persist, prepared};
 

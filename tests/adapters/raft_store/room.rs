@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use tanist::adapters::store::redb_log::RaftStore;
+use tanist_store::redb_log::RaftStore;
 
 use crate::raft_store::kills::{listen, start_writer};
 use crate::raft_store::writer::{holds, owner, persist, prepared};

@@ -4,10 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use bytes::Bytes;
-use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
 use tanist_consensus::wire::EntryKind;
 use tanist_consensus::{HardState, LogEntry, Members, Persist, PersistToken, RecoveredState};
 use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex, Term};
+use tanist_store::redb_log::{RaftStore, StoreError, StoreOwner};
 
 pub(crate) struct First {
     pub(crate) recovered: RecoveredState,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::scan_back::{BodyKind, Pattern, ScanUntil};
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
-use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::incident::{IncidentsView, PageReport, PresentLeaders, summarize};
 use tanist_model::answer::response::OperatorResponse;
@@ -15,6 +14,7 @@ use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Period;
 use tanist_model::operator::notification::LOST_RECORDS;
+use tanist_store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 
 /// How many records of an incident are read. A failover has fewer than ten. Later ones mostly
 /// repeat why Tanist waits.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::scan_back::{Pattern, ScanUntil};
 use super::{HistoryReader, decode_entry, history_unavailable};
-use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::{IncidentState, IncidentView, PlanState, PlanView};
@@ -14,6 +13,7 @@ use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::input::DigestPrefix;
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::review::Review;
+use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 
 /// How many records of an incident are searched for its newest plan. While a plan is held, the
 /// incident gets one record a minute.

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use super::HistoryReader;
 use super::scan_back::{BodyKind, Pattern, ScanUntil};
-use crate::adapters::store::audit::AuditError;
 use tanist_dry_run::replay;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{Digest, RecordIndex};
 use tanist_model::operator::dry_run::Replay;
+use tanist_store::audit::AuditError;
 
 impl HistoryReader {
     pub(super) async fn replay(&self, question: &Replay) -> Result<OperatorResponse, AuditError> {

@@ -1,10 +1,10 @@
 //! Searches the audit log backwards for text, for questions that the indexes cannot answer.
 
 use super::{HistoryReader, decode_entry};
-use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::basics::ids::RecordIndex;
 use tanist_model::basics::input::DigestPrefix;
+use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 
 /// Limit of a search in pages of 1,000 records.
 const SCAN_PAGES_MAX: usize = 20;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{HistoryReader, decode_entry};
-use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter, SortOrder};
 use tanist_model::answer::audit::{AuditEntry, RecordList};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::chain::ChainedRecord;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Period;
 use tanist_model::operator::audit_search::AuditSearch;
+use tanist_store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter, SortOrder};
 use tanist_text::render::audit::audit_list::contains_text;
 
 /// Limits the work for one request. The answer says where to continue.

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use super::HistoryReader;
-use crate::adapters::store::audit::AuditError;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::answer::verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
 use tanist_model::basics::chain::{
     ChainCheck, ChainHead, HeadComparison, Tampering, compare_heads,
 };
 use tanist_model::basics::ids::{NodeId, RecordIndex};
+use tanist_store::audit::AuditError;
 
 const LEDGER_TIMEOUT: Duration = Duration::from_secs(1);
 

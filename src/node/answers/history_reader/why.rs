@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use super::scan_back::{BodyKind, Pattern, ScanUntil};
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
-use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{IncidentId, PartitionId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::question::{NamedPartition, WhyQuestion};
+use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_text::render::{self, ReadFrom};
 
 /// How many incidents of a broker are read.

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use super::History;
-use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit};
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 use tanist_model::audit::record::Record;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_platform::clock;
+use tanist_store::audit::{AuditError, AuditQuery, PageLimit};
 
 /// Each deletion is a record, so expired records are collected for this long.
 const DELETION_INTERVAL: Duration = Duration::from_hours(24);

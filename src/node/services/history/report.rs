@@ -1,10 +1,10 @@
 //! Compares what the nodes have stored, and reports the condition of this node's audit log.
 
 use super::History;
-use crate::adapters::store::audit::AuditError;
 use tanist_controller::event::AuditReport;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::NodeId;
+use tanist_store::audit::AuditError;
 
 /// For how many rounds of a second a node may lack records without storing one. In this time, it
 /// asks each other node several times.

@@ -3,7 +3,6 @@
 //! Raft delivers only what follows its snapshot. If the audit log stopped before that snapshot, for
 //! example on a full disk, the records between would count as lost. But Raft keeps their entries.
 
-use crate::adapters::store::redb_log::RaftStore;
 use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::EntryKind;
 use tanist_consensus::{LogEntry, SnapshotData};
@@ -12,6 +11,7 @@ use tanist_controller::state::State;
 use tanist_model::audit::chunk::Assembler;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
+use tanist_store::redb_log::RaftStore;
 
 /// Returns the updates that bring the audit log from its `checkpoint` to Raft's `snapshot`.
 pub(crate) fn updates_before_snapshot(
