@@ -8,7 +8,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 LAB := $(TARGET)/release/tanist-lab
 # The program with optimised simulations, which run six times faster. It shares all dependencies with the debug build.
 SIMULATOR := $(TARGET)/simulator/debug/tanist
-PURE := $(filter-out measure platform store,$(subst _,-,$(notdir $(wildcard crates/*))))
+PURE := $(filter-out kafka-client measure platform store,$(subst _,-,$(notdir $(wildcard crates/*))))
 OPTIMISE := $(foreach crate,$(filter-out text,$(PURE)) sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
 # Random worlds need the speed of a release build, and `debug_assert!`.
 ASSERT := $(foreach crate,$(PURE),--config profile.release.package.tanist-$(crate).debug-assertions=true)

@@ -2,7 +2,7 @@
 //! options and do not use `config` or `server`.
 
 pub mod isolation;
-pub mod kafka;
+mod kafka_ports;
 pub mod language_model;
 pub mod ledger;
 pub mod notifier;

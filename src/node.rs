@@ -30,8 +30,6 @@ use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
 use crate::adapters::isolation::Isolator;
-use crate::adapters::kafka::wire::{Reword, Rights};
-use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions, StartedLedger};
 use crate::adapters::notifier::Notifier;
@@ -77,6 +75,8 @@ use tanist_controller::event::{AuditReport, NodeRole, PauseFile};
 use tanist_controller::state::State;
 use tanist_controller::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_failover::policy::Mode;
+use tanist_kafka_client::wire::{Reword, Rights};
+use tanist_kafka_client::{KafkaOptions, KafkaProbe, TcpNetwork};
 use tanist_kafka_operations::Client;
 use tanist_kafka_operations::timing::PollIntervals;
 use tanist_model::audit::record::{NodeVersion, RECORD_VERSION};

@@ -9,10 +9,6 @@ use futures::future::join_all;
 use super::client::{ApiEndpoint, ask_status};
 use super::progress_bar::ProgressBar;
 use super::standard_output::StandardOutput;
-use crate::adapters::kafka::wire::{
-    ClusterView, Configured, Connection, LogDir, LoginError, RegisteredBroker, ResponseError,
-    Rights, Setting, WireError, is_denial,
-};
 use crate::command_language::address::ApiAddress;
 use crate::command_language::assistant::chat_tools;
 use crate::command_language::exit::{CommandError, ExitStatus};
@@ -25,6 +21,10 @@ use crate::node::data_dir::read_cluster_id;
 use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_change_planner::tanist_settings::with_changed_settings;
+use tanist_kafka_client::wire::{
+    ClusterView, Configured, Connection, LogDir, LoginError, RegisteredBroker, ResponseError,
+    Rights, Setting, WireError, is_denial,
+};
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::checkup::{
     AddressProblem, Checkup, CheckupSettings, ModeSource, UnusableBroker,

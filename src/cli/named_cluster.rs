@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use super::import::{Properties, import_properties};
 use super::kafka_ui::KafkaUi;
-use crate::adapters::kafka::wire::Reword;
 use crate::command_language::arguments::ExistingFiles;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::config::{self, HostPort, Settings};
 use crate::node::data_dir::TemporaryFolder;
+use tanist_kafka_client::wire::Reword;
 use tanist_model::settings::definition::ListItem as _;
 
 /// How the name of the temporary folder begins.

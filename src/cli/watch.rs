@@ -321,12 +321,12 @@ fn announce(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapters::kafka::wire::fake_broker::FakeBroker;
+    use tanist_kafka_client::wire::fake_broker::FakeBroker;
 
     #[tokio::test]
     async fn cluster_in_zookeeper_mode_is_refused() {
         let broker = FakeBroker::start(
-            async |mut peer: crate::adapters::kafka::wire::fake_broker::Peer| {
+            async |mut peer: tanist_kafka_client::wire::fake_broker::Peer| {
                 let request = peer.request().await.unwrap();
                 // No error, and only the request LeaderAndIsr in the versions 0 to 7.
                 peer.answer(

@@ -13,13 +13,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::kafka_access::KafkaAccess;
-use crate::adapters::kafka::wire::{
+use crate::command_language::exit::{CommandError, ExitStatus};
+use tanist_failover::policy::Mode;
+use tanist_kafka_client::wire::{
     Allowed, Api, ClusterView, Configured, Connection, ElectionKind, Endpoint, Operation, Order,
     PartitionOutcome, ReplicaSide, ResponseError, Rights, TopicFilter, TopicPartition, Topology,
     WireError,
 };
-use crate::command_language::exit::{CommandError, ExitStatus};
-use tanist_failover::policy::Mode;
 use tanist_kafka_operations::ReplicationFactorChange;
 use tanist_kafka_operations::read_cost::{self, ClusterSize};
 use tanist_model::answer::advice::KafkaTimeout;

@@ -11,12 +11,12 @@ use x509_parser::objects::{oid_registry, oid2abbrev};
 
 use super::own_certificates::{OwnCertificate, TrioFilesCheck};
 use super::services::permissions::PermissionProblem;
-use crate::adapters::kafka::wire::{
+use crate::config::sections::{ListenerSecurity, SecurityProtocol};
+use crate::config::{HostPort, Settings};
+use tanist_kafka_client::wire::{
     ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions,
     Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
 };
-use crate::config::sections::{ListenerSecurity, SecurityProtocol};
-use crate::config::{HostPort, Settings};
 use tanist_model::basics::ids::ClusterId;
 use tanist_model::kafka::login::{CertificateExpiry, LoginProblems, SaslMechanism};
 use tanist_monitor::risks::expiring_certificates;

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::adapters::kafka::wire::certificate_file_expiry;
 use crate::adapters::peers::tls::{TlsError, TlsFiles, belong_together};
 use crate::config::Settings;
+use tanist_kafka_client::wire::certificate_file_expiry;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::kafka::login::CertificateExpiry;
 

@@ -30,7 +30,12 @@ const LAYERS: &[(&str, u8)] = &[
 const GUARD_MAY_USE: &[&str] = &["guard", "copy_check", "policy", "timing"];
 
 /// The folders of the program's crates that do I/O. All others are pure.
-const WITH_IO: &[&str] = &["crates/platform/", "crates/store/", "src/"];
+const WITH_IO: &[&str] = &[
+    "crates/kafka_client/",
+    "crates/platform/",
+    "crates/store/",
+    "src/",
+];
 
 /// What pure code must not contain.
 const IMPURE: &[&str] = &[
@@ -39,6 +44,7 @@ const IMPURE: &[&str] = &[
     "tokio",
     "Instant",
     "SystemTime",
+    "tanist_kafka_client",
     "tanist_platform",
     "tanist_store",
     "tracing",

@@ -2,7 +2,7 @@
 //! written once for production and the simulator.
 //!
 //! The code here decides which broker gets a request, what to check before a change, and what a
-//! missing reply means. It reaches Kafka only through the trait [`Network`]: `adapters/kafka`
+//! missing reply means. It reaches Kafka only through the trait [`Network`]: `tanist_kafka_client`
 //! implements it with TCP connections, and the simulator with a model of a cluster.
 //!
 //! To add a request, add a variant to [`Request`], and handle it in both implementations.

@@ -22,9 +22,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 
 use super::*;
-use crate::adapters::kafka::wire::Endpoint;
-use crate::adapters::kafka::wire::fake_broker::{FakeBroker, ReceivedRequest, all_versions};
 use tanist_failover::policy::Mode;
+use tanist_kafka_client::wire::Endpoint;
+use tanist_kafka_client::wire::fake_broker::{FakeBroker, ReceivedRequest, all_versions};
 use tanist_text::render::Style;
 
 /// The bits of `Alter` and `Describe`.

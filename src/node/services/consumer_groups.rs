@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
-use crate::adapters::kafka::wire::Options;
-use crate::adapters::kafka::{GroupReader, TcpNetwork};
 use crate::config::Settings;
 use crate::config::sections::TopicMetricNames;
 use tanist_controller::event::GroupSummary;
+use tanist_kafka_client::wire::Options;
+use tanist_kafka_client::{GroupReader, TcpNetwork};
 use tanist_kafka_operations::Client;
 use tanist_model::basics::node_role::NodeRole;
 use tanist_monitor::SharedMonitor;

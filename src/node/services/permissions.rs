@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::adapters::kafka::wire::{Allowed, Connection, Operation, Rights, WireError};
 use crate::node::kafka_access::KafkaAccess;
 use tanist_failover::policy::Mode;
+use tanist_kafka_client::wire::{Allowed, Connection, Operation, Rights, WireError};
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(60);

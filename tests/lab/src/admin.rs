@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::wait::Wait;
 use crate::{BrokerId, LabError, LabRequests, Listener, secrets};
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Configured, Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome,
     PartitionView, Reassigning, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
     TopicPartition, TopicView, WireError,

@@ -28,8 +28,8 @@ use kafka_protocol::records::{
 use uuid::Uuid;
 
 use crate::Acks;
-use tanist::adapters::kafka::wire::reader::Reader;
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::reader::Reader;
+use tanist_kafka_client::wire::{
     Answer, Api, Connection, Decoded, Malformed, ResponseError, TopicPartition, WireError, millis,
     salt_password, topic_name,
 };

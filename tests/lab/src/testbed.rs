@@ -11,7 +11,7 @@ use crate::{
     Acks, BrokerId, Cluster, ClusterOptions, Direction, Fault, FaultKind, Host, LabError, Listener,
     NetworkKind, TopicPlan,
 };
-use tanist::adapters::kafka::wire::TopicView;
+use tanist_kafka_client::wire::TopicView;
 use tanist_platform::clock;
 
 /// A running cluster, seen by its clients. Prints what it measures. A suite wraps it to add its own

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::adapters::kafka::wire::{
+use tanist_controller::event::NodeRole;
+use tanist_kafka_client::wire::{
     Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
 };
-use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
-use tanist_controller::event::NodeRole;
+use tanist_kafka_client::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist_kafka_operations::ApplyError;
 use tanist_lab::{
     Acks, BrokerId, ClusterOptions, KraftMode, LabRequests, Listener, NodeId, Testbed,

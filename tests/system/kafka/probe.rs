@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange,
     ResponseError, Rights, TopicPartition,
 };
-use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
-use tanist::ports::Probe;
+use tanist_kafka_client::{KafkaOptions, KafkaProbe};
 use tanist_kafka_operations::{Network, Peer, Purpose, Reply, Request};
 use tanist_lab::{self, Acks, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
 use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, TopicId};

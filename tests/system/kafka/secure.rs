@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
     TlsOptions, TopicFilter, WireError,
 };

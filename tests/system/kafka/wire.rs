@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use strum::IntoEnumIterator as _;
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation, Options,
     Order, PartitionView, ReplicaSide, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
     TopicPartition, TopicView, WireError,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Configured, Connection, Endpoint, Options, Rights, TopicPartition,
 };
 use tanist_lab::{Acks, BrokerId, LabRequests, Listener, TopicPlan};

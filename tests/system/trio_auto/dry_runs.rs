@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
-use tanist::adapters::kafka::wire::{PartitionView, TopicView};
+use tanist_kafka_client::wire::{PartitionView, TopicView};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Fault, Listener, TopicPlan};
 use tanist_model::answer::dry_run::WhatIfView;

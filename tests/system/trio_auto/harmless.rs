@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tanist::adapters::kafka::wire::TopicPartition;
+use tanist_kafka_client::wire::TopicPartition;
 use tanist_lab::client::RawProducer;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, FaultKind, Listener, TopicPlan};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::TopicView;
 use tanist_failover::policy::Policy;
+use tanist_kafka_client::wire::TopicView;
 use tanist_lab::{Acks, BrokerId, Fault, TopicPlan, readers};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;

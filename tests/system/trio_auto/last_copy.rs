@@ -15,7 +15,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientConfig, Message, TopicPartitionList};
 use serde::de::DeserializeOwned;
-use tanist::adapters::kafka::wire::PartitionView;
+use tanist_kafka_client::wire::PartitionView;
 use tanist_lab::client::{Probe, RecordLocation, final_read};
 use tanist_lab::{
     Acks, Authorization, BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan,

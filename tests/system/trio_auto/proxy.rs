@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights};
+use tanist_kafka_client::wire::{Configured, Connection, Endpoint, Options, Rights};
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, ClusterOptions, Fault, HaproxyOptions, Listener};
 use tanist_model::failover::finding_kind::FindingKind;

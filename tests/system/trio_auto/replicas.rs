@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tanist::adapters::kafka::wire::TopicView;
+use tanist_kafka_client::wire::TopicView;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, TopicPlan};
 use tanist_platform::clock;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::PartitionView;
+use tanist_kafka_client::wire::PartitionView;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, Fault, FaultKind};
 use tanist_model::audit::record::Body;

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::{Configured, TopicPartition, TopicView, WireError};
+use tanist_kafka_client::wire::{Configured, TopicPartition, TopicView, WireError};
 use tanist_lab::client::{LoadOptions, Producers, final_read, write_batches};
 use tanist_lab::{Acks, BrokerId, Listener, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;

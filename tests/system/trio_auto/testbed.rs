@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::time::{Duration, Instant};
 
-use tanist::adapters::kafka::wire::TopicView;
+use tanist_kafka_client::wire::TopicView;
 use tanist_lab::client::{LoadReport, SteadyLoad};
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{Acks, BrokerId, Testbed, TopicPlan};

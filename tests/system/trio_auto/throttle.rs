@@ -1,6 +1,6 @@
 //! Elections under a replication throttle that another tool has left below the traffic.
 
-use tanist::adapters::kafka::wire::Configured;
+use tanist_kafka_client::wire::Configured;
 use tanist_lab::{Acks, BrokerId, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::json;
-use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights};
+use tanist_kafka_client::wire::{Configured, Connection, Endpoint, Options, Rights};
 use tanist_lab::Listener;
 use tanist_lab::trio::{CommandOutput, NODE_IDS};
 use tanist_platform::clock;

@@ -19,7 +19,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name,
 };
 use tanist_lab::trio::Trio;

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use serde_json::json;
-use tanist::adapters::kafka::wire::{Connection, Endpoint, Operation, Options, Rights};
+use tanist_kafka_client::wire::{Connection, Endpoint, Operation, Options, Rights};
 use tanist_lab::trio::Trio;
 use tanist_lab::{
     Authorization, BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId, TopicPlan,

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tanist::adapters::kafka::wire::TopicView;
+use tanist_kafka_client::wire::TopicView;
 use tanist_lab::NodeId;
 use tanist_lab::link::Gate;
 use tanist_lab::trio::NODE_IDS;

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use tanist::adapters::kafka::wire::TopicView;
+use tanist_kafka_client::wire::TopicView;
 use tanist_lab::client::SteadyLoad;
 use tanist_lab::{Acks, BrokerId, ClusterOptions, Fault, Testbed, TopicPlan};
 use tanist_platform::clock;

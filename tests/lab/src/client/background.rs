@@ -13,7 +13,7 @@ use tokio::time;
 use super::steady_load::spawn_thread;
 use crate::wait::Wait;
 use crate::{BrokerId, Cluster, LabError, Listener, TopicPlan};
-use tanist::adapters::kafka::wire::{ReplicaSide, TopicPartition, TopicView};
+use tanist_kafka_client::wire::{ReplicaSide, TopicPartition, TopicView};
 use tanist_platform::clock;
 
 const BROKERS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];

@@ -16,7 +16,7 @@ use crate::admin::{self, error_chain};
 use crate::requests::{encode_batch, produce_batches};
 use crate::wait::Wait;
 use crate::{Acks, BrokerId, Cluster, Fault, FaultKind, LabError, Listener, TopicPlan};
-use tanist::adapters::kafka::wire::{Connection, ReplicaSide, TopicPartition};
+use tanist_kafka_client::wire::{Connection, ReplicaSide, TopicPartition};
 
 const PARTITIONS: u8 = 6;
 const RECORD_VALUE: Bytes = Bytes::from_static(&[b'x'; 100]);

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time;
 
 use crate::admin;
-use tanist::adapters::kafka::wire::{Connection, TopicFilter, Topology};
+use tanist_kafka_client::wire::{Connection, TopicFilter, Topology};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct PartitionLeader {

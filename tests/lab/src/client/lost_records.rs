@@ -11,7 +11,7 @@ use crate::admin::{self, error_chain};
 use crate::cluster::Cluster;
 use crate::requests::FetchFrom;
 use crate::{BrokerId, LabError, LabRequests, Listener};
-use tanist::adapters::kafka::wire::{Connection, PartitionView, TopicView};
+use tanist_kafka_client::wire::{Connection, PartitionView, TopicView};
 use tanist_measure::writer::RecordLocation;
 
 /// The result of comparing a topic's records with those that Kafka has acknowledged.

@@ -18,7 +18,7 @@ use tokio::time;
 use crate::admin;
 use crate::client::leader_map::{self, LeaderMap};
 use crate::{Acks, LabRequests};
-use tanist::adapters::kafka::wire::{Connection, TopicPartition};
+use tanist_kafka_client::wire::{Connection, TopicPartition};
 use tanist_platform::clock;
 
 /// Writes to each partition of a topic to find out when it accepts records again.

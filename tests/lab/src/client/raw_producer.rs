@@ -9,7 +9,7 @@ use tokio::time;
 
 use crate::requests::{encode_batch, produce_batches};
 use crate::{Acks, LabRequests, admin};
-use tanist::adapters::kafka::wire::{TopicPartition, WireError};
+use tanist_kafka_client::wire::{TopicPartition, WireError};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default of the Java client.

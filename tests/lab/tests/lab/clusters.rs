@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::{Connection, Endpoint, Options, Rights, TopicView};
+use tanist_kafka_client::wire::{Connection, Endpoint, Options, Rights, TopicView};
 use tanist_lab::client::{LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read};
 use tanist_lab::{
     Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, Testbed, TopicPlan,

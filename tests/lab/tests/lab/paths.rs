@@ -2,9 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tanist::adapters::kafka::wire::{
-    Connection, Endpoint, Options, Rights, TopicFilter, TopicView,
-};
+use tanist_kafka_client::wire::{Connection, Endpoint, Options, Rights, TopicFilter, TopicView};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Cluster, Fault, Listener};
 use tanist_platform::clock;

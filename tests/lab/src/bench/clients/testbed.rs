@@ -25,7 +25,7 @@ use crate::{
     BrokerId, ClusterOptions, DiskKind, Fault, Host, KafkaTimeouts, KraftMode, LabError, Listener,
     NetworkKind, Testbed, TopicPlan, audit_records,
 };
-use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
+use tanist_kafka_client::wire::{TopicPartition, TopicView};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::kafka::timeouts;
 use tanist_platform::clock;

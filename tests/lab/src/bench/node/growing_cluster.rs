@@ -18,7 +18,7 @@ use crate::folder::Folder;
 use crate::options::ClusterOptions;
 use crate::trio::{NODE_IDS, Trio};
 use crate::{BrokerId, Fault, LabError, Listener, NodeId, audit_records, readers};
-use tanist::adapters::kafka::wire::TopicView;
+use tanist_kafka_client::wire::TopicView;
 use tanist_platform::clock;
 
 const REPLICATED_TOPICS: u32 = 6;

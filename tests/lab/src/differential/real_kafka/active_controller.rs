@@ -18,7 +18,7 @@ use crate::differential::ControllerLocation;
 use crate::differential::script::{ELECTED_WITHIN, HEALTHY_WITHIN};
 use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, Fault, LabError};
-use tanist::adapters::kafka::wire::Connection;
+use tanist_kafka_client::wire::Connection;
 
 /// Long enough for a busy machine, because there nearly always is an active controller.
 pub(super) const FIND_TIMEOUT: Duration = Duration::from_secs(10);

@@ -22,7 +22,7 @@ use crate::differential::{
     ScriptRequest,
 };
 use crate::{Acks, LabError, LabRequests, Listener};
-use tanist::adapters::kafka::wire::{Connection, TopicFilter, TopicPartition, WireError};
+use tanist_kafka_client::wire::{Connection, TopicFilter, TopicPartition, WireError};
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::change::plan::TopicToCreate;
 use tanist_model::kafka::topology::BrokerState;

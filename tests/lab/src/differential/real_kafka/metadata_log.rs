@@ -11,7 +11,7 @@ use crate::admin::error_chain;
 use crate::differential::reading::{ObservedPartition, ObservedRegistration};
 use crate::requests::{FetchFrom, METADATA_TOPIC_ID};
 use crate::{LabError, LabRequests};
-use tanist::adapters::kafka::wire::{Connection, WireError};
+use tanist_kafka_client::wire::{Connection, WireError};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::kafka::topology::BrokerState;
 

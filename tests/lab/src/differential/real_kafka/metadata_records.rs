@@ -10,8 +10,8 @@
 use bytes::Bytes;
 
 use crate::differential::reading::PartitionMetadata;
-use tanist::adapters::kafka::wire::Malformed;
-use tanist::adapters::kafka::wire::reader::Reader;
+use tanist_kafka_client::wire::Malformed;
+use tanist_kafka_client::wire::reader::Reader;
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
 
 #[derive(Debug)]

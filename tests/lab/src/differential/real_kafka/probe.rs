@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::differential::Action;
 use crate::differential::reading::{MetadataLag, ReadError, Reading, ReportedPartition};
 use crate::{Acks, LabRequests, Listener};
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError,
     Rights, TopicFilter, TopicPartition, TopicView, WireError,
 };

@@ -5,7 +5,7 @@ use super::metadata_log::MetadataLog;
 use crate::LabRequests;
 use crate::differential::ScriptRequest;
 use crate::differential::request::HeartbeatEpoch;
-use tanist::adapters::kafka::wire::{
+use tanist_kafka_client::wire::{
     Configured, Connection, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
 };
 use tanist_kafka_operations::ReplicationFactorChange;

@@ -8,10 +8,9 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use tokio::sync::watch;
 
-use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, all_versions};
-use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
-use crate::adapters::kafka::{KafkaOptions, KafkaProbe};
-use crate::ports::Probe;
+use crate::wire::fake_broker::{FakeBroker, Peer, all_versions};
+use crate::wire::{Api, Endpoint, Options, Rights};
+use crate::{KafkaOptions, KafkaProbe};
 use tanist_model::basics::ids::{BrokerId, ClusterId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{

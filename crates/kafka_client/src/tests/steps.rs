@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::probe::describe_cluster;
-use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, ReceivedRequest};
-use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
-use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
+use crate::wire::fake_broker::{FakeBroker, Peer, ReceivedRequest};
+use crate::wire::{Api, Endpoint, Options, Rights};
+use crate::{KafkaOptions, TcpNetwork};
 use tanist_kafka_operations::timing::PollIntervals;
 use tanist_kafka_operations::{ApplyError, Client, ReadSizes, StepSender};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};

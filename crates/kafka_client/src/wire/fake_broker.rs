@@ -1,5 +1,10 @@
 //! A fake broker for tests, which answers with any bytes.
 
+#![expect(
+    clippy::unwrap_used,
+    reason = "only tests call this module, also those of other crates"
+)]
+
 use bytes::{BufMut, Bytes, BytesMut};
 use strum::IntoEnumIterator as _;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -9,8 +14,8 @@ use tokio::task::JoinHandle;
 use super::{Api, Endpoint};
 
 /// Stops listening when it is dropped.
-pub(crate) struct FakeBroker {
-    pub(crate) endpoint: Endpoint,
+pub struct FakeBroker {
+    pub endpoint: Endpoint,
     task: JoinHandle<()>,
 }
 
@@ -22,7 +27,7 @@ impl Drop for FakeBroker {
 
 impl FakeBroker {
     /// Listens, and runs `script` for each connection.
-    pub(crate) async fn start<S, F>(script: S) -> Self
+    pub async fn start<S, F>(script: S) -> Self
     where
         S: Fn(Peer) -> F + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
@@ -39,21 +44,21 @@ impl FakeBroker {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct ReceivedRequest {
-    pub(crate) key: i16,
-    pub(crate) version: i16,
-    pub(crate) correlation: i32,
+pub struct ReceivedRequest {
+    pub key: i16,
+    pub version: i16,
+    pub correlation: i32,
     /// The whole request, including its header.
-    pub(crate) bytes: Bytes,
+    pub bytes: Bytes,
 }
 
-pub(crate) struct Peer {
-    pub(crate) stream: TcpStream,
+pub struct Peer {
+    pub stream: TcpStream,
 }
 
 impl Peer {
     /// Reads one request. Returns `None` after the client has closed the connection.
-    pub(crate) async fn request(&mut self) -> Option<ReceivedRequest> {
+    pub async fn request(&mut self) -> Option<ReceivedRequest> {
         let length = self.stream.read_i32().await.ok()?;
         let mut frame = vec![0; usize::try_from(length).unwrap()];
         self.stream.read_exact(&mut frame).await.ok()?;
@@ -70,7 +75,7 @@ impl Peer {
     }
 
     /// Sends an answer. `body` must include the header tags.
-    pub(crate) async fn answer(&mut self, correlation: i32, body: &[u8]) {
+    pub async fn answer(&mut self, correlation: i32, body: &[u8]) {
         self.stream
             .write_all(&frame(correlation, body))
             .await
@@ -78,19 +83,19 @@ impl Peer {
     }
 
     /// Answers `ApiVersions` with all versions that Tanist supports.
-    pub(crate) async fn negotiate(&mut self) {
+    pub async fn negotiate(&mut self) {
         let request = self.request().await.unwrap();
         self.answer(request.correlation, &all_versions()).await;
     }
 
     /// Closes the connection with RST instead of FIN.
-    pub(crate) fn reset(self) {
+    pub fn reset(self) {
         self.stream.set_zero_linger().unwrap();
         drop(self.stream);
     }
 
     /// Does not answer until the client closes the connection.
-    pub(crate) async fn hang(mut self) {
+    pub async fn hang(mut self) {
         let mut ignored = [0; 256];
         while self
             .stream
@@ -101,7 +106,7 @@ impl Peer {
     }
 }
 
-pub(crate) fn frame(correlation: i32, body: &[u8]) -> Vec<u8> {
+pub fn frame(correlation: i32, body: &[u8]) -> Vec<u8> {
     let mut frame = BytesMut::new();
     frame.put_i32(i32::try_from(body.len() + 4).unwrap());
     frame.put_i32(correlation);
@@ -110,7 +115,7 @@ pub(crate) fn frame(correlation: i32, body: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the body of an `ApiVersions` answer (version 3) with all versions that Tanist supports.
-pub(crate) fn all_versions() -> Vec<u8> {
+pub fn all_versions() -> Vec<u8> {
     let mut body = BytesMut::new();
     body.put_i16(0);
     body.put_u8(u8::try_from(Api::iter().len() + 1).unwrap());

@@ -1,4 +1,4 @@
-//! Access to Kafka over TCP: the wire protocol, and the network for the code in
+//! Tanist's Kafka client: the wire protocol, and the TCP network for the code in
 //! [`tanist_kafka_operations`].
 
 mod groups;
@@ -12,9 +12,7 @@ mod tests {
 mod topology;
 pub mod wire;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -22,13 +20,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub use self::groups::GroupReader;
 pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
-use crate::ports::{Actuator, Probe};
 use tanist_kafka_operations::timing::PollIntervals;
-use tanist_kafka_operations::{Applied, Client, Network, ReadBackResult, ReadSizes, StepSender};
-use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, Term, TopicId};
+use tanist_kafka_operations::{Client, Network, ReadSizes, StepSender};
+use tanist_model::basics::ids::{ClusterId, Listener, Term};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::observation::{Observation, ProbeRequest};
-use tanist_model::failover::plan::Step;
 
 /// Limits the queue of observations. A large cluster fills it in some seconds.
 const OBSERVATIONS_MAX: usize = 1_024;
@@ -100,28 +96,14 @@ impl KafkaProbe {
             .spawn(Box::pin(async move { connected.keep_connected().await }));
         actuator
     }
-}
 
-impl Probe for KafkaProbe {
-    fn request(&self, request: ProbeRequest) {
+    /// Sends an extra query outside the normal polling. Does not block.
+    pub fn request(&self, request: ProbeRequest) {
         self.client.probe_now(request);
     }
 
-    async fn next(&mut self) -> Option<Observation> {
+    /// Returns the next observation, or `None` once the probe has stopped.
+    pub async fn next(&mut self) -> Option<Observation> {
         self.observations.recv().await
-    }
-}
-
-impl Actuator for KafkaActuator {
-    async fn apply(&self, step: &Step, term: Term, within: Duration) -> Applied {
-        Self::apply(self, step, term, within).await
-    }
-
-    async fn read_back(
-        &self,
-        excluded: &BTreeSet<BrokerId>,
-        topics: &BTreeSet<TopicId>,
-    ) -> ReadBackResult {
-        Self::read_back(self, excluded, topics).await
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn registrations(cluster: &ClusterView) -> BTreeMap<BrokerId, Registr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapters::kafka::wire::{Endpoint, RegisteredBroker};
+    use crate::wire::{Endpoint, RegisteredBroker};
     use uuid::Uuid;
 
     /// Returns the state of each broker if a broker lists these brokers as registered, and a

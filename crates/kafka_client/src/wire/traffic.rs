@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use super::Api;
-use crate::adapters::kafka::tcp::lock;
+use crate::tcp::lock;
 
 /// The requests of all connections that share it.
 #[derive(Debug, Clone, Default)]

@@ -16,6 +16,7 @@ mod cluster;
 mod connection;
 mod copies;
 mod error;
+pub mod fake_broker;
 mod groups;
 mod leader_epochs;
 mod link;
@@ -36,8 +37,6 @@ mod versions;
 
 #[cfg(test)]
 mod decoding_tests;
-#[cfg(test)]
-pub(crate) mod fake_broker;
 #[cfg(test)]
 mod samples;
 #[cfg(test)]

@@ -54,8 +54,7 @@ pub enum Operation {
 pub struct Allowed(pub(super) i32);
 
 impl Allowed {
-    #[cfg(test)]
-    pub(crate) fn of(operations: &[Operation]) -> Self {
+    pub fn of(operations: &[Operation]) -> Self {
         Self(
             operations
                 .iter()
