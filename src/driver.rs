@@ -13,7 +13,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::MissedTickBehavior;
 use tracing::{Instrument as _, Span};
 
-use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
+use crate::ports::{Actuator, Consensus, ConsensusEvent, Probe, Reviewer};
 use tanist_controller::event::{
     AuditReport, CommittedRecord, Effect, Event, GroupSummary, NodeRole, PauseFile, StepResult,
 };
@@ -124,7 +124,7 @@ pub struct Ports<P, A, L, V> {
     pub actuator: Arc<A>,
     /// Tells the actuator the Raft role of this node.
     pub roles: watch::Sender<NodeRole>,
-    pub ledger: L,
+    pub consensus: L,
     pub reviewer: Arc<V>,
 }
 
@@ -136,7 +136,7 @@ pub enum StopReason {
     #[error("this node cannot continue: {0}")]
     Faulted(String),
     #[error("the Raft log stopped; see the messages above for the reason")]
-    LedgerEnded,
+    ConsensusEnded,
     /// Its plan or review would never end. A restarted node reads back from Kafka what became of a
     /// plan.
     #[error("{0}: start this node again, and report this as a bug")]
@@ -155,7 +155,7 @@ pub struct Driver<P, A, L, V> {
     /// Decodes a large record, and returns it with the committed entry that completes it.
     decoding: JoinSet<(RaftIndex, Vec<u8>, Option<Record>)>,
     /// Events of the Raft log that wait until the large record is applied.
-    delayed: Vec<LedgerEvent>,
+    delayed: Vec<ConsensusEvent>,
     router: Router<oneshot::Sender<OperatorResponse>>,
     local_timings: LocalTimings,
     /// Answers of the monitor, with their tickets.
@@ -166,7 +166,7 @@ pub struct Driver<P, A, L, V> {
     stopped: Option<StopReason>,
 }
 
-impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P, A, L, V> {
+impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Driver<P, A, L, V> {
     /// Connects the parts, but starts nothing before [`Self::run`]. `now` reads the clocks.
     pub fn new(
         controller: Controller,
@@ -210,11 +210,11 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 Some(decoded) = self.decoding.join_next() => {
                     if let Err(stopped) = self.apply_decoded(decoded) { return stopped }
                 }
-                event = self.ports.ledger.next() => match event {
+                event = self.ports.consensus.next() => match event {
                     Some(event) => {
-                        if let Err(stopped) = self.handle_ledger_event(event) { return stopped }
+                        if let Err(stopped) = self.handle_consensus_event(event) { return stopped }
                     }
-                    None => return StopReason::LedgerEnded,
+                    None => return StopReason::ConsensusEnded,
                 },
                 observation = self.ports.probe.next() => if let Some(observation) = observation {
                     // Never wait for the monitor. The next readings replace those that it misses.
@@ -266,19 +266,19 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         }
     }
 
-    fn handle_ledger_event(&mut self, event: LedgerEvent) -> Result<(), StopReason> {
+    fn handle_consensus_event(&mut self, event: ConsensusEvent) -> Result<(), StopReason> {
         // The log must stay in order, so its events wait while a large record is decoded. The
         // reports of the other nodes do not wait, because they soon become too old to count as
         // votes. A change of the role waits too, so the actuator may not know yet that this node no
         // longer leads. A running step still ends at its time limit, which is shorter than an
         // election (decision 2).
-        if !self.decoding.is_empty() && !matches!(event, LedgerEvent::MessageReceived { .. }) {
+        if !self.decoding.is_empty() && !matches!(event, ConsensusEvent::MessageReceived { .. }) {
             self.delayed.push(event);
             return Ok(());
         }
 
         match event {
-            LedgerEvent::Role(role) => {
+            ConsensusEvent::Role(role) => {
                 // Tell the actuator first, so that it stops sending steps of the old term.
                 let before = self.ports.roles.send_replace(role);
                 if role != before {
@@ -287,41 +287,45 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 self.step(Event::Role(role));
                 self.router.set_role(role);
             }
-            LedgerEvent::Committed { index, entry } => match self.controller.large_record(&entry) {
-                Some(decode) => drop(
-                    self.decoding
-                        .spawn_blocking(move || (index, entry, decode())),
-                ),
-                None => return self.apply_committed(index, entry),
-            },
-            LedgerEvent::MemberStores(stores) => self.step(Event::MemberStores(stores)),
-            LedgerEvent::RaftVoters(count) => self.step(Event::RaftVoters(count)),
-            LedgerEvent::OtherTrio(node) => self.step(Event::OtherTrio(node)),
-            LedgerEvent::DuplicateNode(node) => self.step(Event::DuplicateNode(node)),
-            LedgerEvent::ProposalDropped => self.step(Event::ProposalDropped),
-            LedgerEvent::InstallSnapshot { index, state } => match State::decode_snapshot(&state) {
-                Ok(state) => {
-                    let me = self.controller.me();
-                    let head = state.head;
-                    for effect in self.controller.install_state(state) {
-                        self.execute(effect);
+            ConsensusEvent::Committed { index, entry } => {
+                match self.controller.large_record(&entry) {
+                    Some(decode) => drop(
+                        self.decoding
+                            .spawn_blocking(move || (index, entry, decode())),
+                    ),
+                    None => return self.apply_committed(index, entry),
+                }
+            }
+            ConsensusEvent::MemberStores(stores) => self.step(Event::MemberStores(stores)),
+            ConsensusEvent::RaftVoters(count) => self.step(Event::RaftVoters(count)),
+            ConsensusEvent::OtherTrio(node) => self.step(Event::OtherTrio(node)),
+            ConsensusEvent::DuplicateNode(node) => self.step(Event::DuplicateNode(node)),
+            ConsensusEvent::ProposalDropped => self.step(Event::ProposalDropped),
+            ConsensusEvent::InstallSnapshot { index, state } => {
+                match State::decode_snapshot(&state) {
+                    Ok(state) => {
+                        let me = self.controller.me();
+                        let head = state.head;
+                        for effect in self.controller.install_state(state) {
+                            self.execute(effect);
+                        }
+                        self.ports.roles.send_replace(self.controller.role());
+                        self.publish_audit_head(me, head);
+                        self.publish_state();
+                        // The receiver lives as long as the process.
+                        let _ = self.outputs.history.send(HistoryUpdate::FetchUpTo(head));
+                        self.publish_gaps();
                     }
-                    self.ports.roles.send_replace(self.controller.role());
-                    self.publish_audit_head(me, head);
-                    self.publish_state();
-                    // The receiver lives as long as the process.
-                    let _ = self.outputs.history.send(HistoryUpdate::FetchUpTo(head));
-                    self.publish_gaps();
+                    Err(error) => {
+                        return Err(StopReason::Faulted(format!(
+                            "the state at log index {index}: {error}"
+                        )));
+                    }
                 }
-                Err(error) => {
-                    return Err(StopReason::Faulted(format!(
-                        "the state at log index {index}: {error}"
-                    )));
-                }
-            },
-            LedgerEvent::SnapshotWanted { index } => {
+            }
+            ConsensusEvent::SnapshotWanted { index } => {
                 match self.controller.state().encode_snapshot() {
-                    Ok(bytes) => self.ports.ledger.save_snapshot(index, bytes),
+                    Ok(bytes) => self.ports.consensus.save_snapshot(index, bytes),
                     Err(error) => {
                         tracing::error!(
                             %error,
@@ -330,13 +334,13 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     }
                 }
             }
-            LedgerEvent::MessageReceived { from, message } => {
+            ConsensusEvent::MessageReceived { from, message } => {
                 if let Some(routed) = self.router.message(from, message) {
                     self.carry_out(routed);
                 }
             }
-            LedgerEvent::Synced(took) => self.local_timings.record_sync(took),
-            LedgerEvent::Faulted(reason) => return Err(StopReason::Faulted(reason)),
+            ConsensusEvent::Synced(took) => self.local_timings.record_sync(took),
+            ConsensusEvent::Faulted(reason) => return Err(StopReason::Faulted(reason)),
         }
 
         Ok(())
@@ -354,7 +358,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         self.apply_committed(index, entry)?;
         std::mem::take(&mut self.delayed)
             .into_iter()
-            .try_for_each(|event| self.handle_ledger_event(event))
+            .try_for_each(|event| self.handle_consensus_event(event))
     }
 
     fn apply_committed(&mut self, index: RaftIndex, entry: Vec<u8>) -> Result<(), StopReason> {
@@ -397,7 +401,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 self.monitor_answers
                     .spawn(async move { (ticket, answer.await) });
             }
-            Routed::Send { to, message } => self.ports.ledger.send(to, message),
+            Routed::Send { to, message } => self.ports.consensus.send(to, message),
             // The client may have disconnected.
             Routed::Answer { client, answer } => drop(client.send(*answer)),
             Routed::Ping(broker) => self.ports.probe.request(ProbeRequest::Ping(broker)),
@@ -474,7 +478,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
 
     fn execute(&mut self, effect: Effect) {
         match effect {
-            Effect::Propose(entries) => self.ports.ledger.propose(entries),
+            Effect::Propose(entries) => self.ports.consensus.propose(entries),
             Effect::StoreRecord(record) => {
                 let me = self.controller.me();
                 let head = record.head;
@@ -487,7 +491,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 }
             }
             Effect::Probe(request) => self.ports.probe.request(request),
-            Effect::Send { to, message } => self.ports.ledger.send(to, message),
+            Effect::Send { to, message } => self.ports.consensus.send(to, message),
             // Another node can become the leader while this task runs, and Kafka would carry out
             // the requests of both. So the actuator checks `term` and `within` before each request
             // (invariant 2). The driver never repeats a step: if Kafka does not answer, the
@@ -524,7 +528,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     Event::ReadBack { operation, result }
                 });
             }
-            Effect::TransferLeadership { to } => self.ports.ledger.transfer_leadership(to),
+            Effect::TransferLeadership { to } => self.ports.consensus.transfer_leadership(to),
             Effect::RequestReview {
                 incident,
                 plan,

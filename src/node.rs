@@ -29,9 +29,9 @@ use tokio::task::JoinHandle;
 use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
+use crate::adapters::consensus::{self, ConsensusHandle, ConsensusOptions, StartedConsensus};
 use crate::adapters::isolation::Isolator;
 use crate::adapters::language_model::LanguageModel;
-use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions, StartedLedger};
 use crate::adapters::notifier::Notifier;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal};
 use crate::adapters::planner::Planners;
@@ -147,7 +147,7 @@ pub(super) fn exit_status(stopped: StopReason) -> anyhow::Result<ExitStatus> {
     match stopped {
         StopReason::Requested => Ok(ExitStatus::Yes),
         stopped @ (StopReason::Faulted(_)
-        | StopReason::LedgerEnded
+        | StopReason::ConsensusEnded
         | StopReason::TaskPanicked(_)) => Err(CommandError {
             status: ExitStatus::No,
             message: stopped.to_string(),
@@ -180,7 +180,7 @@ pub(super) async fn run_node(
     let socket = SocketServer::bind(&settings.api.socket).await?;
     let me = settings.node.id;
     let data_dir = &settings.node.data_dir;
-    let (started, checkpoint, unstored) = start_ledger(settings, &cluster).await?;
+    let (started, checkpoint, unstored) = start_consensus(settings, &cluster).await?;
     let audit = AuditStore::new(audit_options(settings, &cluster));
 
     let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
@@ -210,7 +210,7 @@ pub(super) async fn run_node(
         probe,
         actuator,
         roles,
-        ledger: started.ledger,
+        consensus: started.consensus,
         reviewer: Arc::new(model.clone()),
     };
 
@@ -220,7 +220,7 @@ pub(super) async fn run_node(
     let (observations, monitor, monitoring) = answers.host(start_monitor);
     let parts = SharedParts {
         settings,
-        ledger: started.handle.clone(),
+        consensus: started.handle.clone(),
         audit,
         audit_report: watch::Sender::default(),
         audit_heads: watch::Sender::default(),
@@ -277,7 +277,7 @@ pub(super) async fn run_node(
     let handed_over = async {
         // The node also stops if this task has panicked.
         let _ = stop.await;
-        ledger::transfer_leadership(&started.handle, me, role).await;
+        consensus::transfer_leadership(&started.handle, me, role).await;
     };
     let stopped = driver.run(handed_over).await;
 
@@ -296,7 +296,7 @@ pub(super) async fn run_node(
 /// The parts that several services of a node use. Each service gets clones of those that it needs.
 struct SharedParts<'a> {
     settings: &'a Settings,
-    ledger: LedgerHandle,
+    consensus: ConsensusHandle,
     audit: AuditStore,
     audit_report: watch::Sender<AuditReport>,
     audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
@@ -399,7 +399,7 @@ impl SharedParts<'_> {
         let (notifications, alerts) = watch::channel(None);
         let (maintenance, maintained) = watch::channel(Maintenances::new());
         let (notifier, sent_alerts) =
-            start_notifier(self.settings, alerts, maintained, self.ledger.clone()).await;
+            start_notifier(self.settings, alerts, maintained, self.consensus.clone()).await;
         let planners = Planners::start().context("cannot start the threads that plan changes")?;
         let (groups, group_summaries) = watch_groups(
             self.settings,
@@ -464,7 +464,7 @@ impl SharedParts<'_> {
         let heads = self.audit_heads.subscribe();
         HistoryReader {
             report: self.audit_report.subscribe(),
-            ledger: Some(self.ledger.clone()),
+            consensus: Some(self.consensus.clone()),
             reviewer_problem: problems.reviewer,
             permission_problem: problems.permissions,
             wrong_address: problems.wrong_address,
@@ -522,7 +522,7 @@ impl SharedParts<'_> {
         checkpoint: ChainHead,
     ) -> JoinHandle<()> {
         let audit = self.audit.clone();
-        let ledger = self.ledger.clone();
+        let consensus = self.consensus.clone();
         let peers = self.peers();
         let report = self.audit_report.clone();
         let heads = self.audit_heads.subscribe();
@@ -534,7 +534,7 @@ impl SharedParts<'_> {
             let opened =
                 open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL, &report).await;
             let history = History::new(
-                audit, ledger, updates, frames, peers, on_rebuilt, opened, checkpoint,
+                audit, consensus, updates, frames, peers, on_rebuilt, opened, checkpoint,
             );
             history.reporting(report, heads, retention).run().await;
         }))
@@ -571,10 +571,10 @@ pub(super) fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOp
 
 /// Starts Raft in a task of its own. Also returns the last record that the audit log had synced to
 /// disk, and the later records that Raft will not deliver again.
-async fn start_ledger(
+async fn start_consensus(
     settings: &Settings,
     cluster: &ClusterId,
-) -> anyhow::Result<(StartedLedger, ChainHead, Vec<HistoryUpdate>)> {
+) -> anyhow::Result<(StartedConsensus, ChainHead, Vec<HistoryUpdate>)> {
     let owner = StoreOwner {
         cluster: cluster.clone(),
         node: settings.node.id,
@@ -582,8 +582,8 @@ async fn start_ledger(
     let store = RaftStore::open(&raft_dir(settings), &owner)?;
     let stored = store.recover(0)?;
     check_members(settings, &stored.snapshot)?;
-    let checkpoint =
-        ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
+    let checkpoint = consensus::read_checkpoint(&store)?
+        .map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
     let unstored = updates_before_snapshot(&store, &stored.snapshot, checkpoint)?;
     let (events, inbound) = mpsc::channel(1024);
 
@@ -602,12 +602,12 @@ async fn start_ledger(
         )
     };
 
-    let options = LedgerOptions {
+    let options = ConsensusOptions {
         peer,
         recover_bytes_max: RECOVER_BYTES_MAX,
         configured_members: settings.node_ids(),
     };
-    let started = ledger::start(options, store, links, inbound)?;
+    let started = consensus::start(options, store, links, inbound)?;
     Ok((started, checkpoint, unstored))
 }
 

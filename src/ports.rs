@@ -58,7 +58,7 @@ pub trait Actuator: Send + Sync {
 ///
 /// Returns committed entries in log order, each once. Reports a role before the first entry that is
 /// committed under it.
-pub trait Ledger: Send {
+pub trait Consensus: Send {
     /// Proposes entries in this order. Does not block.
     fn propose(&mut self, entries: Vec<Vec<u8>>);
 
@@ -69,16 +69,16 @@ pub trait Ledger: Send {
     /// nodes elect a leader.
     fn transfer_leadership(&mut self, to: NodeId);
 
-    /// Stores the state that [`LedgerEvent::SnapshotWanted`] asked for.
+    /// Stores the state that [`ConsensusEvent::SnapshotWanted`] asked for.
     fn save_snapshot(&mut self, index: RaftIndex, state: Vec<u8>);
 
-    /// Returns the next event, or `None` once the ledger has stopped.
-    fn next(&mut self) -> impl Future<Output = Option<LedgerEvent>> + Send;
+    /// Returns the next event, or `None` once the Raft task has stopped.
+    fn next(&mut self) -> impl Future<Output = Option<ConsensusEvent>> + Send;
 }
 
 /// What the Raft log and the other nodes report to the driver.
 #[derive(Debug, Clone)]
-pub enum LedgerEvent {
+pub enum ConsensusEvent {
     Role(NodeRole),
     /// The data directory of each voter.
     MemberStores(BTreeMap<NodeId, String>),
@@ -99,7 +99,7 @@ pub enum LedgerEvent {
         index: RaftIndex,
         state: Vec<u8>,
     },
-    /// Call [`Ledger::save_snapshot`] with the state as it is after all earlier events.
+    /// Call [`Consensus::save_snapshot`] with the state as it is after all earlier events.
     SnapshotWanted {
         /// The log index of this state. It can be higher than the last committed record, because
         /// member changes are entries too. A snapshot with a lower index would lack a new member.

@@ -15,7 +15,7 @@ use super::audit_export::copy_records;
 use super::backup;
 use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
 use super::input_file::InputFile;
-use crate::adapters::ledger::CHECKPOINT_NOTE;
+use crate::adapters::consensus::CHECKPOINT_NOTE;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::config::Settings;

@@ -49,9 +49,9 @@ impl Reviewer for Broken {
 }
 
 /// Has these events.
-struct Events(Vec<LedgerEvent>);
+struct Events(Vec<ConsensusEvent>);
 
-impl Ledger for Events {
+impl Consensus for Events {
     fn propose(&mut self, _: Vec<Vec<u8>>) {}
 
     fn send(&mut self, _: NodeId, _: PeerMessage) {}
@@ -60,7 +60,7 @@ impl Ledger for Events {
 
     fn save_snapshot(&mut self, _: RaftIndex, _: Vec<u8>) {}
 
-    async fn next(&mut self) -> Option<LedgerEvent> {
+    async fn next(&mut self) -> Option<ConsensusEvent> {
         match self.0.pop() {
             Some(event) => Some(event),
             None => std::future::pending().await,
@@ -69,7 +69,7 @@ impl Ledger for Events {
 }
 
 /// Runs a node after an effect, until it stops.
-async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopReason {
+async fn stop_reason(effect: Option<Effect>, events: Vec<ConsensusEvent>) -> StopReason {
     let options = ControllerOptions {
         me: NodeId(1),
         voters: (1..=3).map(NodeId).collect(),
@@ -88,7 +88,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         probe: Broken,
         actuator: Arc::new(Broken),
         roles,
-        ledger: Events(events),
+        consensus: Events(events),
         reviewer: Arc::new(Broken),
     };
 
@@ -152,14 +152,14 @@ async fn large_record_is_decoded_on_another_thread() {
     let decoding = cpu_time() - started_at;
     let entries = (1..).zip(to_entries(bytes).unwrap());
     let mut events: Vec<_> = entries
-        .map(|(index, entry)| LedgerEvent::Committed {
+        .map(|(index, entry)| ConsensusEvent::Committed {
             index: RaftIndex(index),
             entry,
         })
         .collect();
 
     // The node stops at this event, which has to wait for the record.
-    events.push(LedgerEvent::Faulted("done".to_owned()));
+    events.push(ConsensusEvent::Faulted("done".to_owned()));
     events.reverse();
     let started_at = cpu_time();
     let reason = stop_reason(None, events).await;
@@ -175,7 +175,7 @@ async fn large_record_is_decoded_on_another_thread() {
 async fn node_stops_at_a_record_of_a_newer_version() {
     let entry =
         |version: u16| format!(r#"{{"body":"from_the_future","version":{version}}}"#).into_bytes();
-    let committed = |index, version| LedgerEvent::Committed {
+    let committed = |index, version| ConsensusEvent::Committed {
         index: RaftIndex(index),
         entry: entry(version),
     };

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use super::certificates::{self, AUTHORITY};
 use super::services::history::new_record;
-use crate::adapters::ledger::{self, LedgerOptions, StartedLedger};
+use crate::adapters::consensus::{self, ConsensusOptions, StartedConsensus};
 use crate::adapters::peers::tls::certificate_name;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, TlsFiles};
 use tanist_consensus::{Admission, Members, PeerOptions, RecoveredState};
@@ -118,18 +118,23 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
 }
 
 /// Starts the Raft log of a node in a new group of the nodes 1 to `last_node`.
-pub(super) fn start_ledger(dir: &Path, node: u64, last_node: u64, links: Links) -> StartedLedger {
+pub(super) fn start_consensus(
+    dir: &Path,
+    node: u64,
+    last_node: u64,
+    links: Links,
+) -> StartedConsensus {
     let first = RecoveredState::bootstrap(Members::voters((1..=last_node).map(NodeId)));
-    start_ledger_from(&first, dir, node, last_node, links)
+    start_consensus_from(&first, dir, node, last_node, links)
 }
 
-pub(super) fn start_ledger_from(
+pub(super) fn start_consensus_from(
     first: &RecoveredState,
     dir: &Path,
     node: u64,
     last_node: u64,
     (links, inbound): Links,
-) -> StartedLedger {
+) -> StartedConsensus {
     let owner = StoreOwner {
         cluster: cluster(),
         node: NodeId(node),
@@ -138,12 +143,12 @@ pub(super) fn start_ledger_from(
     RaftStore::init(&raft, &owner, store_id(node), first).unwrap();
 
     let peer = PeerOptions::new(NodeId(node), node);
-    let options = LedgerOptions {
+    let options = ConsensusOptions {
         peer,
         recover_bytes_max: 1 << 20,
         configured_members: (1..=last_node).map(NodeId).collect(),
     };
-    ledger::start(
+    consensus::start(
         options,
         RaftStore::open(&raft, &owner).unwrap(),
         Some(links),

@@ -362,7 +362,7 @@ fn forbidden_imports_are_reported() {
 
     check(
         "src/driver.rs",
-        "use crate::ports::Ledger;\nasync fn run() {}",
+        "use crate::ports::Consensus;\nasync fn run() {}",
         &[],
     );
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::adapters::ledger::LedgerHandle;
+use crate::adapters::consensus::ConsensusHandle;
 use crate::node::services::alerts::receiver_problems;
 use crate::node::services::permissions::PermissionProblem;
 use tanist_consensus::{Members, name_of};
@@ -47,7 +47,7 @@ pub(crate) struct HistoryReader {
     pub(crate) heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
     pub(crate) report: watch::Receiver<AuditReport>,
     /// A simulated node has none.
-    pub(crate) ledger: Option<LedgerHandle>,
+    pub(crate) consensus: Option<ConsensusHandle>,
     /// A problem with the language model's server.
     pub(crate) reviewer_problem: watch::Receiver<Option<String>>,
     /// Permissions that this node lacks in Kafka.
@@ -77,7 +77,7 @@ impl HistoryReader {
             store,
             heads,
             report: watch::channel(AuditReport::default()).1,
-            ledger: None,
+            consensus: None,
             reviewer_problem,
             permission_problem,
             wrong_address,
@@ -133,7 +133,7 @@ impl HistoryReader {
 
     /// Returns whether this node is empty and waits until the other nodes admit it.
     pub(super) async fn awaits_admission(&self) -> bool {
-        let Some(ledger) = &self.ledger else {
+        let Some(consensus) = &self.consensus else {
             return false;
         };
         let committed = self.heads.borrow().get(&self.me).copied();
@@ -141,14 +141,14 @@ impl HistoryReader {
             return false;
         }
 
-        let status = ledger.status(Duration::from_secs(1)).await;
+        let status = consensus.status(Duration::from_secs(1)).await;
         status.is_some_and(|status| status.peer.members.voters.is_empty())
     }
 
     /// Returns the problems of this node as full sentences for `tanist status`.
     pub(crate) async fn problems(&self) -> Vec<String> {
-        let mut problems = if let Some(ledger) = &self.ledger {
-            self.ledger_problems(ledger).await
+        let mut problems = if let Some(consensus) = &self.consensus {
+            self.consensus_problems(consensus).await
         } else {
             Vec::new()
         };
@@ -176,8 +176,8 @@ impl HistoryReader {
     }
 
     /// Returns the problems of the Raft log and of the connections to the other nodes.
-    async fn ledger_problems(&self, ledger: &LedgerHandle) -> Vec<String> {
-        let Some(status) = ledger.status(Duration::from_secs(1)).await else {
+    async fn consensus_problems(&self, consensus: &ConsensusHandle) -> Vec<String> {
+        let Some(status) = consensus.status(Duration::from_secs(1)).await else {
             return vec!["This node's Raft log does not answer: check its disk.".to_owned()];
         };
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use tokio::sync::{mpsc, watch};
 
-use crate::adapters::ledger::LedgerHandle;
+use crate::adapters::consensus::ConsensusHandle;
 use crate::adapters::notifier::{
     Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind, send_sample,
 };
@@ -118,7 +118,7 @@ pub(crate) async fn start_notifier(
     settings: &Settings,
     notifications: watch::Receiver<Option<Vec<Notification>>>,
     maintenance: watch::Receiver<Maintenances>,
-    ledger: LedgerHandle,
+    consensus: ConsensusHandle,
 ) -> (Notifier, mpsc::Sender<SentAlerts>) {
     let options = NotifierOptions {
         me: settings.node.id,
@@ -138,7 +138,7 @@ pub(crate) async fn start_notifier(
     tokio::spawn(async move {
         while let Some(alerts) = outgoing.recv().await {
             for peer in &peers {
-                ledger.send_message(*peer, PeerMessage::SentAlerts(alerts.clone()));
+                consensus.send_message(*peer, PeerMessage::SentAlerts(alerts.clone()));
             }
         }
     });

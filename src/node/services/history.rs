@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use crate::adapters::ledger::{Checkpoint, LedgerHandle};
+use crate::adapters::consensus::{Checkpoint, ConsensusHandle};
 use crate::adapters::peers::PeerFrame;
 use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::{HistoryChunk, HistoryRequest};
@@ -50,7 +50,7 @@ struct Failure {
 
 pub(crate) struct History {
     store: AuditStore,
-    ledger: LedgerHandle,
+    consensus: ConsensusHandle,
     updates: mpsc::UnboundedReceiver<HistoryUpdate>,
     frames: mpsc::Receiver<(NodeId, PeerFrame)>,
     peers: Vec<NodeId>,
@@ -91,7 +91,7 @@ impl History {
     )]
     pub(crate) fn new(
         store: AuditStore,
-        ledger: LedgerHandle,
+        consensus: ConsensusHandle,
         updates: mpsc::UnboundedReceiver<HistoryUpdate>,
         frames: mpsc::Receiver<(NodeId, PeerFrame)>,
         peers: Vec<NodeId>,
@@ -103,7 +103,7 @@ impl History {
         Self {
             rebuilt,
             store,
-            ledger,
+            consensus,
             updates,
             frames,
             peers,
@@ -328,7 +328,8 @@ impl History {
         match self.store.checkpoint().await {
             Ok(head) => {
                 self.checkpoint_head = head;
-                self.ledger.set_checkpoint(Checkpoint { raft_index, head });
+                self.consensus
+                    .set_checkpoint(Checkpoint { raft_index, head });
             }
             Err(error) => self.fail(&error),
         }
@@ -367,7 +368,8 @@ impl History {
                 first_record_index: next.0,
                 last_record_index: gap_end.0,
             };
-            self.ledger.send(*peer, PeerFrame::HistoryRequest(request));
+            self.consensus
+                .send(*peer, PeerFrame::HistoryRequest(request));
         }
     }
 
@@ -403,7 +405,7 @@ impl History {
             head_record_index: self.head.index.0,
         };
 
-        self.ledger.send(to, PeerFrame::HistoryChunk(chunk));
+        self.consensus.send(to, PeerFrame::HistoryChunk(chunk));
     }
 
     /// Stores records from another node. Their hashes are compared once they reach

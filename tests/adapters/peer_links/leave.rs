@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tanist::adapters::ledger::transfer_leadership;
+use tanist::adapters::consensus::transfer_leadership;
 use tanist_consensus::{Members, RaftRole, RecoveredState};
 use tanist_controller::event::NodeRole;
 use tanist_model::answer::response::OperatorResponse;
@@ -46,7 +46,7 @@ async fn stopping_leader_transfers_its_leadership() {
 
     let term = old_leader.peer().await.leadership.term;
 
-    transfer_leadership(&old_leader.ledger, NodeId(1), old_leader.role.clone()).await;
+    transfer_leadership(&old_leader.consensus, NodeId(1), old_leader.role.clone()).await;
     old_leader.stop().await;
     let target = others[leader(&others).await].peer().await;
     assert_eq!(
@@ -71,7 +71,7 @@ async fn stopping_follower_does_not_transfer_leadership() {
         "one node of three has no majority"
     );
 
-    transfer_leadership(&alone.ledger, NodeId(1), alone.role.clone()).await;
+    transfer_leadership(&alone.consensus, NodeId(1), alone.role.clone()).await;
     alone.stop().await;
 }
 

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tanist::adapters::consensus::{self, ConsensusHandle, ConsensusOptions};
 use tanist::adapters::language_model::LanguageModel;
-use tanist::adapters::ledger::{self, LedgerHandle, LedgerOptions};
 use tanist::adapters::peers::PeerLinks;
 use tanist::driver::{Driver, Inputs, Outputs, PendingRequest, Ports, StopReason};
 use tanist::ports::{Actuator, Applied, Probe};
@@ -72,7 +72,7 @@ pub(crate) type Settings = BTreeMap<NodeId, SocketAddr>;
 
 pub(crate) struct Node {
     requests: mpsc::Sender<PendingRequest>,
-    pub(crate) ledger: LedgerHandle,
+    pub(crate) consensus: ConsensusHandle,
     pub(crate) role: watch::Receiver<NodeRole>,
     stop: oneshot::Sender<()>,
     driver: JoinHandle<StopReason>,
@@ -109,12 +109,12 @@ impl Node {
             ..PeerOptions::for_trio(me, me.0)
         };
 
-        let options = LedgerOptions {
+        let options = ConsensusOptions {
             peer,
             recover_bytes_max: 1 << 20,
             configured_members: voters.clone(),
         };
-        let started = ledger::start(options, store, Some(links), inbound).unwrap();
+        let started = consensus::start(options, store, Some(links), inbound).unwrap();
         let controller = Controller::new(
             ControllerOptions {
                 me,
@@ -136,7 +136,7 @@ impl Node {
             probe: NoKafka,
             actuator: Arc::new(NoKafka),
             roles,
-            ledger: started.ledger,
+            consensus: started.consensus,
             reviewer,
         };
 
@@ -157,7 +157,7 @@ impl Node {
         let driver = tokio::spawn(driver.run(async { stopped.await.unwrap() }));
         Self {
             requests,
-            ledger: started.handle,
+            consensus: started.handle,
             role,
             stop,
             driver,
@@ -198,7 +198,7 @@ impl Node {
     }
 
     pub(crate) async fn peer(&self) -> PeerStatus {
-        self.ledger.status(PATIENCE).await.unwrap().peer
+        self.consensus.status(PATIENCE).await.unwrap().peer
     }
 
     async fn leads(&self) -> Option<()> {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::adapters::ledger::{Checkpoint, RaftLedger};
+use crate::adapters::consensus::{Checkpoint, RaftConsensus};
 use crate::command_language::exit::ExitStatus;
 use crate::node::test_parts::{
-    chained, cluster, links, record, start_ledger, start_ledger_from, store,
+    chained, cluster, links, record, start_consensus, start_consensus_from, store,
 };
 use tanist_consensus::RecoveredState;
 
@@ -29,10 +29,10 @@ const ME: NodeId = NodeId(1);
 struct TestNode {
     _folder: tempfile::TempDir,
     reader: Arc<HistoryReader>,
-    ledger_handle: LedgerHandle,
+    consensus_handle: ConsensusHandle,
     heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     head: ChainHead,
-    _ledger: RaftLedger,
+    _consensus: RaftConsensus,
 }
 
 impl TestNode {
@@ -42,7 +42,7 @@ impl TestNode {
 
     async fn with_links(records: &[Record], addresses: BTreeMap<NodeId, String>) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let started = start_ledger(folder.path(), ME.0, 3, links(ME.0, addresses).await);
+        let started = start_consensus(folder.path(), ME.0, 3, links(ME.0, addresses).await);
         let (store, _created) = store(folder.path(), ME.0, ChainHead::GENESIS).await;
         let head = store.append(chained(records)).await.unwrap();
         let (heads, heads_receiver) = watch::channel(BTreeMap::from([(ME, head)]));
@@ -55,17 +55,17 @@ impl TestNode {
         );
 
         let reader = HistoryReader {
-            ledger: Some(started.handle.clone()),
+            consensus: Some(started.handle.clone()),
             ..reader
         };
         let reader = Arc::new(reader);
         Self {
             _folder: folder,
             reader,
-            ledger_handle: started.handle,
+            consensus_handle: started.handle,
             heads,
             head,
-            _ledger: started.ledger,
+            _consensus: started.consensus,
         }
     }
 
@@ -113,12 +113,12 @@ async fn node_that_awaits_admission_is_not_called_damaged() {
     let folder = tempfile::tempdir().unwrap();
     let empty = RecoveredState::awaiting_admission();
     let links = links(ME.0, BTreeMap::new()).await;
-    let started = start_ledger_from(&empty, folder.path(), ME.0, 3, links);
+    let started = start_consensus_from(&empty, folder.path(), ME.0, 3, links);
     let (store, _created) = store(folder.path(), ME.0, ChainHead::GENESIS).await;
     let heads = BTreeMap::from([(NodeId(2), beyond(ChainHead::GENESIS, 5))]);
     let (_sender, heads) = watch::channel(heads);
     let mut reader = HistoryReader::new(ME, vec![NodeId(2)], cluster(), store, heads);
-    reader.ledger = Some(started.handle.clone());
+    reader.consensus = Some(started.handle.clone());
 
     let answer = reader.verify(None).await.unwrap();
     assert!(matches!(
@@ -131,7 +131,7 @@ async fn node_that_awaits_admission_is_not_called_damaged() {
 async fn verification_names_the_nodes_that_were_not_compared() {
     let node = TestNode::with(&five_records()).await;
     node.set_head(NodeId(3), node.head);
-    node.ledger_handle.set_checkpoint(Checkpoint {
+    node.consensus_handle.set_checkpoint(Checkpoint {
         raft_index: RaftIndex(9),
         head: node.head,
     });
@@ -153,7 +153,7 @@ async fn verification_names_the_nodes_that_were_not_compared() {
 #[tokio::test]
 async fn history_shorter_than_checkpoint_fails_verification() {
     let node = TestNode::with(&five_records()).await;
-    node.ledger_handle.set_checkpoint(Checkpoint {
+    node.consensus_handle.set_checkpoint(Checkpoint {
         raft_index: RaftIndex(9),
         head: beyond(node.head, 2),
     });

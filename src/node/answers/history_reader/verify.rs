@@ -12,7 +12,7 @@ use tanist_model::basics::chain::{
 use tanist_model::basics::ids::{NodeId, RecordIndex};
 use tanist_store::audit::AuditError;
 
-const LEDGER_TIMEOUT: Duration = Duration::from_secs(1);
+const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// New records arrive within milliseconds. After this time, a missing record counts as a fault.
 const HEADS_REACHED_TIMEOUT: Duration = Duration::from_secs(3);
@@ -93,8 +93,8 @@ impl HistoryReader {
     async fn other_heads(&self) -> Vec<(HeadSource, Option<ChainHead>)> {
         let heads = self.heads.borrow().clone();
         let mut other_heads = vec![(HeadSource::Committed, heads.get(&self.me).copied())];
-        if let Some(ledger) = &self.ledger {
-            let checkpoint = ledger.read_checkpoint(LEDGER_TIMEOUT).await;
+        if let Some(consensus) = &self.consensus {
+            let checkpoint = consensus.read_checkpoint(CONSENSUS_TIMEOUT).await;
             other_heads.insert(0, (HeadSource::Checkpoint, checkpoint));
         }
         other_heads.extend(
@@ -107,12 +107,12 @@ impl HistoryReader {
 
     /// Returns the nodes whose connection is down, or all of them if that is not known.
     async fn disconnected_peers(&self) -> Vec<NodeId> {
-        let Some(ledger) = &self.ledger else {
+        let Some(consensus) = &self.consensus else {
             return Vec::new();
         };
 
         let mut peers = self.peers.clone();
-        if let Some(status) = ledger.status(LEDGER_TIMEOUT).await {
+        if let Some(status) = consensus.status(CONSENSUS_TIMEOUT).await {
             peers.retain(|node| status.links.get(node).is_some_and(|link| !link.up));
         }
         peers

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tempfile::TempDir;
 
 use super::*;
-use crate::adapters::ledger::SentFrames;
+use crate::adapters::consensus::SentFrames;
 use crate::node::test_parts::{audit_options, record};
 use tanist_model::audit::gap::AuditGapReason;
 use tanist_model::audit::record::Body;
@@ -76,7 +76,7 @@ impl TestNetwork {
             .await
             .unwrap();
 
-        let (outbox, ledger) = SentFrames::with_handle();
+        let (outbox, consensus) = SentFrames::with_handle();
         let (kept, updates) = mpsc::unbounded_channel();
         let (inbox, frames) = mpsc::channel(16);
         self.inboxes.insert(NodeId(node), inbox);
@@ -89,7 +89,7 @@ impl TestNetwork {
 
         let history = History::new(
             store.clone(),
-            ledger,
+            consensus,
             updates,
             frames,
             peers,

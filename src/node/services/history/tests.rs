@@ -6,8 +6,8 @@ use std::path::Path;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::adapters::ledger::RaftLedger;
-use crate::node::test_parts::{Links, chained, links, record, start_ledger, store};
+use crate::adapters::consensus::RaftConsensus;
+use crate::node::test_parts::{Links, chained, links, record, start_consensus, store};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::chain::ChainCheck;
 
@@ -33,7 +33,7 @@ struct Running {
     store: AuditStore,
     rebuilt: mpsc::Receiver<()>,
     _kept: mpsc::UnboundedSender<HistoryUpdate>,
-    _ledger: RaftLedger,
+    _consensus: RaftConsensus,
     _task: JoinHandle<()>,
 }
 
@@ -46,7 +46,7 @@ fn run(
     opened: OpenedStore,
     committed: ChainHead,
 ) -> Running {
-    let started = start_ledger(dir, node, 2, links);
+    let started = start_consensus(dir, node, 2, links);
     let (keep, kept) = mpsc::unbounded_channel();
     let (tell, rebuilt) = mpsc::channel(1);
     let peers = vec![NodeId(3 - node)];
@@ -66,7 +66,7 @@ fn run(
         store,
         rebuilt,
         _kept: keep,
-        _ledger: started.ledger,
+        _consensus: started.consensus,
         _task: task,
     }
 }

@@ -1,4 +1,4 @@
-//! The ledger: connects the Raft peer with its disk and the other nodes, and offers it to the
+//! Consensus: connects the Raft peer with its disk and the other nodes, and offers it to the
 //! driver as a port.
 //!
 //! It has its own task, and its disk has its own thread. A slow sync therefore delays commits, but
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
-use crate::ports::{Ledger, LedgerEvent, PeerMessage};
+use crate::ports::{Consensus, ConsensusEvent, PeerMessage};
 use tanist_consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
@@ -33,7 +33,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What [`start`] needs besides the store and the links to the other nodes.
 #[derive(Debug, Clone)]
-pub struct LedgerOptions {
+pub struct ConsensusOptions {
     pub peer: PeerOptions,
     /// The size of the entries before the newest snapshot that are loaded at the start.
     pub recover_bytes_max: u64,
@@ -53,31 +53,31 @@ pub struct Checkpoint {
 
 /// This node's view of Raft and of its connections to the other nodes.
 #[derive(Debug, Clone)]
-pub struct LedgerStatus {
+pub struct ConsensusStatus {
     pub peer: PeerStatus,
     pub links: BTreeMap<NodeId, LinkStatus>,
     /// The last refusal between this node and each other node.
     pub refusals: BTreeMap<NodeId, String>,
 }
 
-/// The driver's end of the ledger's task. Only this end receives the events of the Raft log.
+/// The driver's end of the Raft task. Only this end receives the events of the Raft log.
 #[derive(Debug)]
-pub struct RaftLedger {
-    handle: LedgerHandle,
-    events: mpsc::UnboundedReceiver<LedgerEvent>,
+pub struct RaftConsensus {
+    handle: ConsensusHandle,
+    events: mpsc::UnboundedReceiver<ConsensusEvent>,
 }
 
-/// Lets any part of a node send commands to the ledger's task.
+/// Lets any part of a node send commands to the Raft task.
 #[derive(Debug, Clone)]
-pub struct LedgerHandle {
-    commands: mpsc::UnboundedSender<LedgerCommand>,
+pub struct ConsensusHandle {
+    commands: mpsc::UnboundedSender<ConsensusCommand>,
 }
 
-/// The ends of a running ledger, for the driver, the history and the other services.
+/// The ends of a running Raft task, for the driver, the history and the other services.
 #[derive(Debug)]
-pub struct StartedLedger {
-    pub ledger: RaftLedger,
-    pub handle: LedgerHandle,
+pub struct StartedConsensus {
+    pub consensus: RaftConsensus,
+    pub handle: ConsensusHandle,
     /// The members at the newest snapshot.
     pub members: Members,
     /// Requests and answers of other nodes about audit records.
@@ -89,20 +89,20 @@ pub struct StartedLedger {
 const HISTORY_QUEUE_MAX: usize = 16;
 
 #[derive(Debug)]
-enum LedgerCommand {
+enum ConsensusCommand {
     Propose(Vec<Vec<u8>>),
     SendMessage(NodeId, PeerMessage),
     SaveSnapshot { index: RaftIndex, state: Vec<u8> },
     Checkpoint(Checkpoint),
     ReadCheckpoint(oneshot::Sender<Option<Checkpoint>>),
     SendFrame(NodeId, PeerFrame),
-    Status(oneshot::Sender<LedgerStatus>),
+    Status(oneshot::Sender<ConsensusStatus>),
     TransferLeadership(NodeId),
 }
 
-/// Why the ledger cannot start.
+/// Why the Raft task cannot start.
 #[derive(Debug, thiserror::Error)]
-pub enum LedgerError {
+pub enum ConsensusError {
     #[error("cannot read the Raft log from the disk")]
     Store(#[from] StoreError),
     #[error("cannot continue with the stored Raft log")]
@@ -117,25 +117,25 @@ pub enum LedgerError {
 }
 
 /// Reads the last checkpoint of the audit log. Returns `None` if there is none yet.
-pub fn read_checkpoint(store: &RaftStore) -> Result<Option<Checkpoint>, LedgerError> {
+pub fn read_checkpoint(store: &RaftStore) -> Result<Option<Checkpoint>, ConsensusError> {
     let Some(bytes) = store.note(CHECKPOINT_NOTE)? else {
         return Ok(None);
     };
     serde_json::from_slice(&bytes)
         .map(Some)
-        .map_err(|error| LedgerError::Note(error.to_string()))
+        .map_err(|error| ConsensusError::Note(error.to_string()))
 }
 
-/// Starts the ledger with the data in `store`. `inbound` receives events from the connections in
+/// Starts the Raft task with the data in `store`. `inbound` receives events from the connections in
 /// `links`. A single node has none.
 pub fn start(
-    options: LedgerOptions,
+    options: ConsensusOptions,
     store: RaftStore,
     links: Option<PeerLinks>,
     inbound: mpsc::Receiver<LinkEvent>,
-) -> Result<StartedLedger, LedgerError> {
+) -> Result<StartedConsensus, ConsensusError> {
     if let Some(fault) = store.note(FAULT_NOTE)? {
-        return Err(LedgerError::Faulted(
+        return Err(ConsensusError::Faulted(
             String::from_utf8_lossy(&fault).into_owned(),
         ));
     }
@@ -149,11 +149,11 @@ pub fn start(
     };
     let (peer, first_outputs) =
         Peer::start_with_logger(peer_options, recovered, &raft_logger::logger())?;
-    let disk = disk::Disk::start(store).map_err(LedgerError::Thread)?;
+    let disk = disk::Disk::start(store).map_err(ConsensusError::Thread)?;
     let (commands, command_receiver) = mpsc::unbounded_channel();
     let (event_sender, events) = mpsc::unbounded_channel();
     let (history_sender, history) = mpsc::channel(HISTORY_QUEUE_MAX);
-    let task = task::LedgerTask::new(peer, disk, links, event_sender, history_sender);
+    let task = task::ConsensusTask::new(peer, disk, links, event_sender, history_sender);
 
     tokio::spawn(exit_on_panic(task.run(
         first_outputs,
@@ -161,14 +161,14 @@ pub fn start(
         command_receiver,
         inbound,
     )));
-    let handle = LedgerHandle { commands };
-    let ledger = RaftLedger {
+    let handle = ConsensusHandle { commands };
+    let consensus = RaftConsensus {
         handle: handle.clone(),
         events,
     };
 
-    Ok(StartedLedger {
-        ledger,
+    Ok(StartedConsensus {
+        consensus,
         handle,
         members,
         history,
@@ -181,11 +181,11 @@ pub fn start(
 /// Returns at once if this node does not lead. If the transfer takes too long, the node stops
 /// anyway and the other nodes elect a leader. `role` is this node's role as reported to its driver.
 pub async fn transfer_leadership(
-    ledger: &LedgerHandle,
+    consensus: &ConsensusHandle,
     me: NodeId,
     mut role: watch::Receiver<NodeRole>,
 ) {
-    let Some(status) = ledger.status(TRANSFER_TIMEOUT).await else {
+    let Some(status) = consensus.status(TRANSFER_TIMEOUT).await else {
         return;
     };
     if status.peer.leadership.role != RaftRole::Leading {
@@ -206,7 +206,7 @@ pub async fn transfer_leadership(
 
     let target = name_of(*target);
     tracing::info!("transferring the Raft leadership to {target}");
-    ledger.command(LedgerCommand::TransferLeadership(target));
+    consensus.command(ConsensusCommand::TransferLeadership(target));
     let another_leads = role.wait_for(|role| matches!(role, NodeRole::Follower { .. }));
     if tokio::time::timeout(TRANSFER_TIMEOUT, another_leads)
         .await
@@ -219,38 +219,40 @@ pub async fn transfer_leadership(
     }
 }
 
-impl Ledger for RaftLedger {
+impl Consensus for RaftConsensus {
     fn propose(&mut self, entries: Vec<Vec<u8>>) {
-        self.handle.command(LedgerCommand::Propose(entries));
+        self.handle.command(ConsensusCommand::Propose(entries));
     }
 
     fn send(&mut self, to: NodeId, message: PeerMessage) {
-        self.handle.command(LedgerCommand::SendMessage(to, message));
+        self.handle
+            .command(ConsensusCommand::SendMessage(to, message));
     }
 
     fn transfer_leadership(&mut self, to: NodeId) {
-        self.handle.command(LedgerCommand::TransferLeadership(to));
+        self.handle
+            .command(ConsensusCommand::TransferLeadership(to));
     }
 
     fn save_snapshot(&mut self, index: RaftIndex, state: Vec<u8>) {
         self.handle
-            .command(LedgerCommand::SaveSnapshot { index, state });
+            .command(ConsensusCommand::SaveSnapshot { index, state });
     }
 
-    async fn next(&mut self) -> Option<LedgerEvent> {
+    async fn next(&mut self) -> Option<ConsensusEvent> {
         self.events.recv().await
     }
 }
 
-impl LedgerHandle {
-    fn command(&self, command: LedgerCommand) {
+impl ConsensusHandle {
+    fn command(&self, command: ConsensusCommand) {
         // If the task has ended, it has reported why, and the driver stops at the next event.
         let _ = self.commands.send(command);
     }
 
     /// Stores a checkpoint of the audit log. Raft entries up to it may then be deleted.
     pub fn set_checkpoint(&self, checkpoint: Checkpoint) {
-        self.command(LedgerCommand::Checkpoint(checkpoint));
+        self.command(ConsensusCommand::Checkpoint(checkpoint));
     }
 
     /// Reads the last record of the checkpoint from the disk. Returns the start of the chain if
@@ -258,7 +260,7 @@ impl LedgerHandle {
     pub async fn read_checkpoint(&self, within: Duration) -> Option<ChainHead> {
         let (reply, answer) = oneshot::channel();
         self.commands
-            .send(LedgerCommand::ReadCheckpoint(reply))
+            .send(ConsensusCommand::ReadCheckpoint(reply))
             .ok()?;
         let checkpoint = tokio::time::timeout(within, answer).await.ok()?.ok()?;
         Some(checkpoint.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head))
@@ -266,38 +268,38 @@ impl LedgerHandle {
 
     /// Sends a history frame to another node. It may be lost.
     pub fn send(&self, to: NodeId, frame: PeerFrame) {
-        self.command(LedgerCommand::SendFrame(to, frame));
+        self.command(ConsensusCommand::SendFrame(to, frame));
     }
 
     /// Sends a message to another node. It may be lost.
     pub fn send_message(&self, to: NodeId, message: PeerMessage) {
-        self.command(LedgerCommand::SendMessage(to, message));
+        self.command(ConsensusCommand::SendMessage(to, message));
     }
 
-    /// Returns the status of the ledger, or `None` if it does not answer in time.
-    pub async fn status(&self, within: Duration) -> Option<LedgerStatus> {
+    /// Returns the status of the Raft task, or `None` if it does not answer in time.
+    pub async fn status(&self, within: Duration) -> Option<ConsensusStatus> {
         let (reply, answer) = oneshot::channel();
-        self.commands.send(LedgerCommand::Status(reply)).ok()?;
+        self.commands.send(ConsensusCommand::Status(reply)).ok()?;
         tokio::time::timeout(within, answer).await.ok()?.ok()
     }
 }
 
 #[cfg(test)]
 #[derive(Debug)]
-pub(crate) struct SentFrames(mpsc::UnboundedReceiver<LedgerCommand>);
+pub(crate) struct SentFrames(mpsc::UnboundedReceiver<ConsensusCommand>);
 
 #[cfg(test)]
 impl SentFrames {
-    /// Creates a handle that is not connected to a ledger.
-    pub(crate) fn with_handle() -> (Self, LedgerHandle) {
+    /// Creates a handle that is not connected to a Raft task.
+    pub(crate) fn with_handle() -> (Self, ConsensusHandle) {
         let (commands, receiver) = mpsc::unbounded_channel();
-        (Self(receiver), LedgerHandle { commands })
+        (Self(receiver), ConsensusHandle { commands })
     }
 
     /// Returns the next frame, or `None` once the handle is dropped.
     pub(crate) async fn next(&mut self) -> Option<(NodeId, PeerFrame)> {
         loop {
-            if let LedgerCommand::SendFrame(to, frame) = self.0.recv().await? {
+            if let ConsensusCommand::SendFrame(to, frame) = self.0.recv().await? {
                 return Some((to, frame));
             }
         }
@@ -322,7 +324,7 @@ mod tests {
         let names = [1, 2, 3].map(NodeId);
         let first = RecoveredState::bootstrap(Members::voters(names));
         RaftStore::init(folder.path(), &owner, [7; 16], &first).unwrap();
-        let options = LedgerOptions {
+        let options = ConsensusOptions {
             peer: PeerOptions::for_trio(owner.node, 0),
             recover_bytes_max: 0,
             configured_members: names.into(),
@@ -343,8 +345,8 @@ mod tests {
         events.send(LinkEvent::Frame { from, frame }).await.unwrap();
 
         let reopened = tokio::time::timeout(Duration::from_secs(30), async {
-            let ledger = &mut started.ledger;
-            while !matches!(ledger.next().await.unwrap(), LedgerEvent::Faulted(_)) {}
+            let consensus = &mut started.consensus;
+            while !matches!(consensus.next().await.unwrap(), ConsensusEvent::Faulted(_)) {}
 
             // The thread of the disk releases the store a little later.
             loop {

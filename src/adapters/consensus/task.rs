@@ -1,4 +1,4 @@
-//! The ledger's task: passes events to the Raft peer and carries out its outputs in order.
+//! The Raft task: passes events to the Raft peer and carries out its outputs in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,10 +8,10 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
 use super::disk::{Disk, DiskResult};
-use super::{FAULT_NOTE, LedgerCommand, LedgerStatus};
+use super::{ConsensusCommand, ConsensusStatus, FAULT_NOTE};
 use crate::adapters::peers::handshake::{Reason, RefusedBy};
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
-use crate::ports::{LedgerEvent, PeerMessage};
+use crate::ports::{ConsensusEvent, PeerMessage};
 use crate::strict_json;
 use tanist_consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
@@ -25,11 +25,11 @@ const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// after its start, before its own connections are open.
 const FAULT_NOTICE_TICKS: u8 = 20;
 
-pub(super) struct LedgerTask {
+pub(super) struct ConsensusTask {
     peer: Peer,
     disk: Disk,
     links: Option<PeerLinks>,
-    events: mpsc::UnboundedSender<LedgerEvent>,
+    events: mpsc::UnboundedSender<ConsensusEvent>,
     history: mpsc::Sender<(NodeId, PeerFrame)>,
     refusals: BTreeMap<NodeId, String>,
     /// Ends this task once the disk has stored it and the other nodes were told.
@@ -43,12 +43,12 @@ pub(super) struct LedgerTask {
     failed: bool,
 }
 
-impl LedgerTask {
+impl ConsensusTask {
     pub(super) fn new(
         peer: Peer,
         disk: Disk,
         links: Option<PeerLinks>,
-        events: mpsc::UnboundedSender<LedgerEvent>,
+        events: mpsc::UnboundedSender<ConsensusEvent>,
         history: mpsc::Sender<(NodeId, PeerFrame)>,
     ) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl LedgerTask {
         mut self,
         first_outputs: Vec<Output>,
         tick: Duration,
-        mut commands: mpsc::UnboundedReceiver<LedgerCommand>,
+        mut commands: mpsc::UnboundedReceiver<ConsensusCommand>,
         mut inbound: mpsc::Receiver<LinkEvent>,
     ) {
         let mut ticks = tokio::time::interval(tick);
@@ -106,7 +106,7 @@ impl LedgerTask {
                 let links = self.links.as_ref().map(PeerLinks::status);
                 for to in links.unwrap_or_default().into_keys() {
                     let notice = PeerMessage::Faulted(fault.to_string());
-                    self.command(LedgerCommand::SendMessage(to, notice));
+                    self.command(ConsensusCommand::SendMessage(to, notice));
                 }
             }
             _ => self.step(Input::Tick),
@@ -149,45 +149,45 @@ impl LedgerTask {
         }
     }
 
-    fn emit(&self, event: LedgerEvent) {
+    fn emit(&self, event: ConsensusEvent) {
         // The driver only ends with the process.
         let _ = self.events.send(event);
     }
 
-    fn command(&mut self, command: LedgerCommand) {
+    fn command(&mut self, command: ConsensusCommand) {
         match command {
-            LedgerCommand::Propose(entries) => {
+            ConsensusCommand::Propose(entries) => {
                 let proposals = RaftProposal::batch(entries, &mut self.last_token);
                 let outputs = self.peer.propose_all(proposals);
                 self.execute_outputs(outputs);
             }
-            LedgerCommand::SendMessage(to, message) => match serde_json::to_vec(&message) {
+            ConsensusCommand::SendMessage(to, message) => match serde_json::to_vec(&message) {
                 Ok(bytes) => self.send(to, PeerFrame::Message(Bytes::from(bytes))),
                 Err(error) => tracing::error!(%error, "cannot encode a message to {to}"),
             },
-            LedgerCommand::SaveSnapshot { index, state } => {
+            ConsensusCommand::SaveSnapshot { index, state } => {
                 self.step(Input::SnapshotTaken {
                     index,
                     state: Bytes::from(state),
                 });
             }
-            LedgerCommand::Checkpoint(checkpoint) => self.disk.checkpoint(checkpoint),
-            LedgerCommand::ReadCheckpoint(reply) => self.disk.read_checkpoint(reply),
-            LedgerCommand::SendFrame(to, frame) => self.send(to, frame),
-            LedgerCommand::Status(reply) => {
+            ConsensusCommand::Checkpoint(checkpoint) => self.disk.checkpoint(checkpoint),
+            ConsensusCommand::ReadCheckpoint(reply) => self.disk.read_checkpoint(reply),
+            ConsensusCommand::SendFrame(to, frame) => self.send(to, frame),
+            ConsensusCommand::Status(reply) => {
                 let peer = self.peer.status();
                 let links = self
                     .links
                     .as_ref()
                     .map(PeerLinks::status)
                     .unwrap_or_default();
-                drop(reply.send(LedgerStatus {
+                drop(reply.send(ConsensusStatus {
                     peer,
                     links,
                     refusals: self.refusals.clone(),
                 }));
             }
-            LedgerCommand::TransferLeadership(to) => self.step(Input::TransferLeadership { to }),
+            ConsensusCommand::TransferLeadership(to) => self.step(Input::TransferLeadership { to }),
         }
     }
 
@@ -195,7 +195,7 @@ impl LedgerTask {
         match result {
             DiskResult::Persisted(token, took) => {
                 if let Some(took) = took {
-                    self.emit(LedgerEvent::Synced(took));
+                    self.emit(ConsensusEvent::Synced(took));
                 }
                 self.step(Input::Persisted(token));
             }
@@ -213,7 +213,7 @@ impl LedgerTask {
 
     fn fail(&mut self, reason: String) {
         self.failed = true;
-        self.emit(LedgerEvent::Faulted(reason));
+        self.emit(ConsensusEvent::Faulted(reason));
     }
 
     /// Sends a frame. Remembers an unreachable receiver of a Raft message, because the peer must
@@ -254,11 +254,11 @@ impl LedgerTask {
                 if refusal.reason == Reason::DuplicateNode
                     && refusal.refused_by == RefusedBy::ThisNode
                 {
-                    self.emit(LedgerEvent::DuplicateNode(node));
+                    self.emit(ConsensusEvent::DuplicateNode(node));
                 } else {
                     self.refusals.insert(node, refusal.to_string());
                     if refusal.reason == Reason::OtherTrio {
-                        self.emit(LedgerEvent::OtherTrio(node));
+                        self.emit(ConsensusEvent::OtherTrio(node));
                     }
                 }
             }
@@ -282,7 +282,7 @@ impl LedgerTask {
                 newest_supported: OPERATOR_VERSION,
             };
             let answer = Box::new(OperatorResponse::Refused(refusal));
-            self.command(LedgerCommand::SendMessage(
+            self.command(ConsensusCommand::SendMessage(
                 from,
                 PeerMessage::Answer { ticket, answer },
             ));
@@ -290,7 +290,7 @@ impl LedgerTask {
         }
 
         match serde_json::from_slice(bytes) {
-            Ok(message) => self.emit(LedgerEvent::MessageReceived { from, message }),
+            Ok(message) => self.emit(ConsensusEvent::MessageReceived { from, message }),
             Err(error) => tracing::warn!(
                 %error,
                 "cannot decode a message from {from}: compare the versions with `tanist node list`"
@@ -305,7 +305,7 @@ impl LedgerTask {
                 Output::Persist(persist) => self.disk.persist(persist),
                 Output::Committed(committed) => {
                     for record in committed.records {
-                        self.emit(LedgerEvent::Committed {
+                        self.emit(ConsensusEvent::Committed {
                             index: record.index,
                             entry: record.bytes.to_vec(),
                         });
@@ -316,21 +316,21 @@ impl LedgerTask {
                 Output::Dropped { token, .. } if self.pending_change_token == Some(token) => {}
                 Output::Dropped { why, .. } => {
                     tracing::warn!(?why, "Raft dropped a proposal");
-                    self.emit(LedgerEvent::ProposalDropped);
+                    self.emit(ConsensusEvent::ProposalDropped);
                 }
-                Output::LeadershipChanged(leadership) => self.emit(LedgerEvent::Role(
+                Output::LeadershipChanged(leadership) => self.emit(ConsensusEvent::Role(
                     leadership.to_node_role(self.peer.status().id),
                 )),
                 Output::InstallSnapshot { index, state } => {
                     if !state.is_empty() {
-                        self.emit(LedgerEvent::InstallSnapshot {
+                        self.emit(ConsensusEvent::InstallSnapshot {
                             index,
                             state: state.to_vec(),
                         });
                     }
                 }
                 Output::NeedSnapshot { applied } => {
-                    self.emit(LedgerEvent::SnapshotWanted { index: applied })
+                    self.emit(ConsensusEvent::SnapshotWanted { index: applied })
                 }
                 Output::SnapshotTooLarge { bytes, bytes_max } => {
                     tracing::error!(
@@ -341,8 +341,8 @@ impl LedgerTask {
                 }
                 Output::MembersChanged(members) => {
                     self.publish_admission();
-                    self.emit(LedgerEvent::MemberStores(members.stores()));
-                    self.emit(LedgerEvent::RaftVoters(members.voters.len()));
+                    self.emit(ConsensusEvent::MemberStores(members.stores()));
+                    self.emit(ConsensusEvent::RaftVoters(members.voters.len()));
                     tracing::info!(?members, "the members of the trio are now")
                 }
                 Output::Rejected { from, why } => self.on_rejected(from, why),
@@ -353,7 +353,7 @@ impl LedgerTask {
                     self.fault = Some(fault);
 
                     let term = self.peer.status().leadership.term;
-                    self.emit(LedgerEvent::Role(NodeRole::Leaderless(term)));
+                    self.emit(ConsensusEvent::Role(NodeRole::Leaderless(term)));
                 }
             }
         }
