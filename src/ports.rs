@@ -42,10 +42,10 @@ pub trait Actuator: Send + Sync {
         within: Duration,
     ) -> impl Future<Output = Applied> + Send;
 
-    /// Reads the topology from two brokers outside `excluded`, to verify a plan. Returns one
-    /// topology per broker, so that a broker with old metadata is noticed. Fewer brokers may answer
-    /// within the time limit. Such a result comes a little later, because the controller repeats
-    /// the read-back at once.
+    /// Reads the metadata from two brokers outside `excluded`, to verify a plan. Returns the
+    /// metadata of each broker, so that a broker with old metadata is noticed. Fewer brokers may
+    /// answer within the time limit. Such a result comes a little later, because the controller
+    /// repeats the read-back at once.
     fn read_back(
         &self,
         excluded: &BTreeSet<BrokerId>,

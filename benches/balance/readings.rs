@@ -7,9 +7,9 @@ use tanist_balance::{BalanceInput, BrokerCapacity};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, LogDirsReading, Observation, ReadScope, TopologyReading,
+    Fact, LogDirsReading, MetadataReading, Observation, ReadScope,
 };
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use tanist_observe::readings::Readings;
 
 const SECOND: Timestamp = Timestamp(1_000_000);
@@ -48,7 +48,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
         )
     };
 
-    let topology = Topology {
+    let metadata = ClusterMetadata {
         brokers: cluster.brokers.iter().map(broker).collect(),
         partitions: partitions.collect(),
         topics: cluster
@@ -56,13 +56,13 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
             .iter()
             .map(|source| topic(&source.id))
             .collect(),
-        ..Topology::default()
+        ..ClusterMetadata::default()
     };
 
     let mut readings = Readings::default();
     let mut note = |fact| readings.note(&Observation { at: SECOND, fact });
-    note(Fact::Topology(TopologyReading {
-        topology: Arc::new(topology),
+    note(Fact::ClusterMetadata(MetadataReading {
+        metadata: Arc::new(metadata),
         sources: [].into(),
         sent_at: SECOND,
         scope: ReadScope::Cluster,

@@ -29,12 +29,12 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::observation::{
-    BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading,
-    QuorumReading, Reachability, ReadScope, Report, TopologyReading,
+    BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, MetadataReading, Observation,
+    OffsetsReading, QuorumReading, Reachability, ReadScope, Report,
 };
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use tanist_observe::assemble::{SnapshotInputs, assemble};
 use tanist_observe::tracker::BrokerTracker;
 
@@ -61,10 +61,10 @@ const LAYOUTS: [(&str, ReplicaLayout); 3] = [
     ),
 ];
 
-fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
-    let mut topology = Topology::default();
+fn metadata(partitions: i32, layout: ReplicaLayout) -> ClusterMetadata {
+    let mut metadata = ClusterMetadata::default();
     for broker in 1..=BROKERS {
-        topology.brokers.insert(
+        metadata.brokers.insert(
             BrokerId(broker),
             Registration {
                 rack: None,
@@ -91,7 +91,7 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
         let replicas = replicas.map(BrokerId).to_vec();
         let isr = replicas.iter().copied().collect();
         let name = format!("t{}", number / 50);
-        topology.topics.entry(topic).or_insert(Topic {
+        metadata.topics.entry(topic).or_insert(Topic {
             name,
             internal: false,
             min_isr: Some(2),
@@ -111,14 +111,14 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
             reassigning: false,
         };
 
-        topology.partitions.insert(id, partition);
+        metadata.partitions.insert(id, partition);
     }
 
-    topology
+    metadata
 }
 
-/// Returns a tracker that knows the topology and all log end offsets.
-fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
+/// Returns a tracker that knows the metadata and all log end offsets.
+fn tracker(metadata: &Arc<ClusterMetadata>, policy: &Policy) -> BrokerTracker {
     let mut tracker = BrokerTracker::new(
         NodeId(1),
         policy,
@@ -126,8 +126,8 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
         BTreeSet::new(),
     );
     let sent_at = NOW.minus(Duration::from_millis(50));
-    let reading = TopologyReading {
-        topology: Arc::clone(topology),
+    let reading = MetadataReading {
+        metadata: Arc::clone(metadata),
         sources: [].into(),
         sent_at,
         scope: ReadScope::Cluster,
@@ -136,9 +136,9 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
     let mut note = |fact| {
         let _ = tracker.note(&Observation { at: NOW, fact });
     };
-    note(Fact::Topology(reading));
-    for broker in topology.brokers.keys() {
-        let held = topology
+    note(Fact::ClusterMetadata(reading));
+    for broker in metadata.brokers.keys() {
+        let held = metadata
             .partitions
             .iter()
             .filter(|(_, partition)| partition.replicas.contains(broker));
@@ -163,7 +163,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
         controller_epoch: ControllerEpoch(1),
         high_watermark: Offset(9),
         controller_log_end: Offset(9),
-        log_ends: topology
+        log_ends: metadata
             .brokers
             .keys()
             .map(|broker| (*broker, Offset(9)))

@@ -13,14 +13,14 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, Observation, ReadScope, TopologyReading,
+    CopiesReading, CopyAnswer, Fact, MetadataReading, Observation, ReadScope,
 };
-use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_observe::readings::Readings;
 
 use super::page::replace_table;
 use super::table::RUNS;
-use super::{NOW, ReplicaLayout, cpu_time, topology};
+use super::{NOW, ReplicaLayout, cpu_time, metadata};
 
 const LEADERLESS: usize = 1_000;
 const GOAL: Duration = Duration::from_secs(5);
@@ -73,11 +73,11 @@ fn median_time(readings: &Readings) -> anyhow::Result<Duration> {
 
 /// Returns what a node knows once it has read the surviving copies.
 fn readings(partitions: i32) -> Readings {
-    let mut topology = topology(partitions, ReplicaLayout::LeadsAllSameOrder);
-    if let Some(dead) = topology.brokers.get_mut(&DEAD) {
+    let mut metadata = metadata(partitions, ReplicaLayout::LeadsAllSameOrder);
+    if let Some(dead) = metadata.brokers.get_mut(&DEAD) {
         dead.state = BrokerState::Fenced;
     }
-    for (index, partition) in topology.partitions.values_mut().enumerate() {
+    for (index, partition) in metadata.partitions.values_mut().enumerate() {
         partition.leader_epoch.0 += 1;
         if index < LEADERLESS {
             partition.leader = None;
@@ -89,25 +89,25 @@ fn readings(partitions: i32) -> Readings {
         }
     }
 
-    let shorter = copies(&topology, SHORTER, Offset(1_000));
-    let best = copies(&topology, BEST, Offset(5_000));
-    let metadata = Fact::Topology(TopologyReading {
-        topology: Arc::new(topology),
+    let shorter = copies(&metadata, SHORTER, Offset(1_000));
+    let best = copies(&metadata, BEST, Offset(5_000));
+    let reading = Fact::ClusterMetadata(MetadataReading {
+        metadata: Arc::new(metadata),
         sources: [SHORTER, BEST].into(),
         sent_at: NOW,
         scope: ReadScope::Cluster,
     });
 
     let mut readings = Readings::default();
-    for fact in [metadata, shorter, best] {
+    for fact in [reading, shorter, best] {
         readings.note(&Observation { at: NOW, fact });
     }
     readings
 }
 
-fn copies(topology: &Topology, broker: BrokerId, log_end: Offset) -> Fact {
+fn copies(metadata: &ClusterMetadata, broker: BrokerId, log_end: Offset) -> Fact {
     let mut copies = BTreeMap::new();
-    for (id, partition) in topology.partitions.iter().take(LEADERLESS) {
+    for (id, partition) in metadata.partitions.iter().take(LEADERLESS) {
         let copy = SurvivingCopy {
             broker,
             last_epoch: Some(LeaderEpoch(partition.leader_epoch.0 - 1)),

@@ -13,7 +13,7 @@ use serde::Serialize;
 use tanist_failover::policy::{Mode, Policy};
 
 use super::page::{Origin, replace_table};
-use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, topology, tracker};
+use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, metadata, tracker};
 
 pub(super) const RUNS: usize = 21;
 
@@ -61,7 +61,7 @@ fn measure(
     partitions: i32,
     policy: &Policy,
 ) -> anyhow::Result<TableCell> {
-    let tracker = tracker(&Arc::new(topology(partitions, layout)), policy);
+    let tracker = tracker(&Arc::new(metadata(partitions, layout)), policy);
     assert_eq!(decide(&tracker, policy), None, "the plan must be allowed");
     let run = |_| -> anyhow::Result<Duration> {
         let start = cpu_time()?;

@@ -17,28 +17,28 @@ use tanist_model::basics::ids::{BrokerId, Offset, Rack};
 use tanist_model::failover::observation::{
     Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading,
 };
-use tanist_model::kafka::topology::{BrokerState, Registration, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Registration};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::tracker::BrokerTracker;
 
 use super::page::replace_table;
-use super::{NOW, ReplicaLayout, cpu_time, report, snapshot, topology, tracker};
+use super::{NOW, ReplicaLayout, cpu_time, metadata, report, snapshot, tracker};
 
 const BROKERS: i32 = 200;
 const PARTITIONS: i32 = 200_000;
 
 /// Each partition has one replica in each rack, and nearly every one has a list of its own.
-fn large_topology() -> Topology {
-    let mut topology = topology(PARTITIONS, ReplicaLayout::EvenLeaders);
+fn large_metadata() -> ClusterMetadata {
+    let mut metadata = metadata(PARTITIONS, ReplicaLayout::EvenLeaders);
     let registration = |id: i32| Registration {
         rack: Some(Rack(format!("r{}", (id - 1) % 3))),
         state: BrokerState::Active,
     };
-    topology.brokers = (1..=BROKERS)
+    metadata.brokers = (1..=BROKERS)
         .map(|id| (BrokerId(id), registration(id)))
         .collect();
-    for (number, partition) in (0..).zip(topology.partitions.values_mut()) {
+    for (number, partition) in (0..).zip(metadata.partitions.values_mut()) {
         let in_rack = |place: i32| {
             let rack = (number + place) % 3;
             let brokers_in_rack = (BROKERS - rack + 2) / 3;
@@ -49,18 +49,18 @@ fn large_topology() -> Topology {
         partition.isr = partition.replicas.iter().copied().collect();
     }
 
-    topology
+    metadata
 }
 
 /// Adds two readings of each broker's log ends and log directory, between which every replica has
 /// grown.
-fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
-    for (broker, hosted) in topology.partitions_by_broker(&BTreeSet::new()) {
+fn add_traffic(tracker: &mut BrokerTracker, metadata: &ClusterMetadata) {
+    for (broker, hosted) in metadata.partitions_by_broker(&BTreeSet::new()) {
         for (seconds_later, size) in [(5, 2_000), (40, 900_000)] {
             let sent_at = NOW.plus(Duration::from_secs(seconds_later));
             let end = |id| LogEnd {
                 offset: Offset(size),
-                leader_epoch: topology.partitions.get(id).map(|it| it.leader_epoch),
+                leader_epoch: metadata.partitions.get(id).map(|it| it.leader_epoch),
             };
             let log_ends = hosted.iter().map(|id| (*id, end(id))).collect();
             let dirs = vec![LogDirState {
@@ -114,9 +114,9 @@ pub(super) fn write() -> anyhow::Result<()> {
         mode: Mode::Auto,
         ..Policy::default()
     };
-    let topology = Arc::new(large_topology());
-    let mut tracker = tracker(&topology, &policy);
-    add_traffic(&mut tracker, &topology);
+    let metadata = Arc::new(large_metadata());
+    let mut tracker = tracker(&metadata, &policy);
+    add_traffic(&mut tracker, &metadata);
     let take = || {
         let snapshot = snapshot(&tracker, &report(BROKERS, None), &policy);
         ClusterSnapshot::new(

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 use super::kafka::Kafka;
 

@@ -34,7 +34,7 @@ pub enum InjectedBug {
     /// Each node is its own Raft group, so there are three leaders.
     SingleNodeRaft,
     /// The guard never gets new metadata and accepts its old metadata.
-    StaleTopology,
+    StaleMetadata,
     /// Reports never expire.
     NoReportExpiry,
     /// A node votes even if its health score is bad.

@@ -57,7 +57,7 @@ use state::{
 use tanist_model::basics::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::SettingOwner;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use truth::Truth;
 
 /// A simulated cluster: brokers, controllers, their disks and the network paths to them.
@@ -106,7 +106,7 @@ pub struct Kafka {
     recent_states: recent_state::RecentStates,
 
     /// The metadata as clients see it. The next two fields say what is not yet included.
-    topology: Arc<Topology>,
+    metadata: Arc<ClusterMetadata>,
     changed_partitions: BTreeSet<PartitionIndex>,
     brokers_or_topics_changed: bool,
 

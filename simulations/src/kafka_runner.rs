@@ -34,7 +34,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Action, Step};
-use tanist_model::kafka::topology::{Partition, PartitionSet, Topic, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet, Topic};
 
 /// The tasks of steps have the IDs of their operations. All others begin here.
 const FIRST_PROBE_TASK: u64 = 1 << 62;
@@ -55,7 +55,7 @@ pub(crate) struct KafkaRunner {
     results: Vec<Event>,
     bug: InjectedBug,
     /// What the last step expects of the cluster, for the bug `SkipsPreflight`.
-    planned: Arc<Topology>,
+    planned: Arc<ClusterMetadata>,
 }
 
 struct OpenConnection {
@@ -137,7 +137,7 @@ impl KafkaRunner {
         within: Duration,
     ) {
         if self.bug == InjectedBug::SkipsPreflight {
-            self.planned = Arc::new(planned_topology(&step));
+            self.planned = Arc::new(planned_metadata(&step));
         }
 
         let within = if self.bug == InjectedBug::SendsAfterLease {
@@ -527,11 +527,11 @@ impl KafkaRunner {
 }
 
 /// Returns the partitions of a step as they were when the plan was made.
-fn planned_topology(step: &Step) -> Topology {
-    let mut topology = Topology::default();
+fn planned_metadata(step: &Step) -> ClusterMetadata {
+    let mut metadata = ClusterMetadata::default();
     for one in step.action.moves() {
         for id in one.partitions.iter() {
-            topology.topics.insert(
+            metadata.topics.insert(
                 id.topic,
                 Topic {
                     name: String::new(),
@@ -548,9 +548,9 @@ fn planned_topology(step: &Step) -> Topology {
                 reassigning: false,
             };
 
-            topology.partitions.insert(id, partition);
+            metadata.partitions.insert(id, partition);
         }
     }
 
-    topology
+    metadata
 }

@@ -21,7 +21,7 @@ use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::observation::{
     BrokerSettings, Fact, LogDirState, LogDirsReading, OffsetsReading, ProbeError, QuorumReading,
 };
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// An answer with its throttle time. A connection that has opened counts as an answer to a ping.
 pub(crate) type Answered = Result<(Answer, Option<Duration>), CallError>;
@@ -123,7 +123,7 @@ impl SimulatedNetwork {
         topics: Option<BTreeSet<TopicId>>,
         within: Duration,
     ) -> Result<Reply, CallError> {
-        let mut all = Topology::default();
+        let mut all = ClusterMetadata::default();
         loop {
             let after = all.partitions.keys().next_back().copied();
             let request = ClusterRequest::DescribeTopicPartitions {
@@ -241,8 +241,8 @@ impl Network for SimulatedNetwork {
         let mut led_partitions = Vec::new();
         let request = match request {
             Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
-            Request::Topology => return self.read_pages(connection, None, within).await,
-            Request::TopologyOf(topics) => {
+            Request::ClusterMetadata => return self.read_pages(connection, None, within).await,
+            Request::ClusterMetadataOf(topics) => {
                 return self.read_pages(connection, Some(topics), within).await;
             }
             Request::Quorum => ClusterRequest::DescribeQuorum,

@@ -17,7 +17,7 @@ use tanist_kafka_operations::{ApplyError, ReadBackResult};
 use tanist_model::basics::ids::{BrokerId, Term, TopicId};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Step};
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 /// The host of a hung broker often hangs too, and `ssh` would wait for it for minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(20);

@@ -27,7 +27,7 @@ use tanist_model::answer::restart_check::RestartObjection;
 use tanist_model::answer::verification::MissingRecords;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::query::{PartitionPage, PartitionQuery, RestartCheck};
 use tanist_model::operator::request::RequestBody;
@@ -104,9 +104,9 @@ pub(super) async fn run_query(
                 .into());
             }
             OperatorResponse::Change(view) => {
-                let names = Topology {
+                let names = ClusterMetadata {
                     topics: view.topics,
-                    ..Topology::default()
+                    ..ClusterMetadata::default()
                 };
                 writeln!(out, "{}", write_reassignment(&view.plan, &names))?;
                 return Ok(ExitStatus::Yes);

@@ -18,7 +18,7 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::input::Reason;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::review::NoReview;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::actions;
@@ -363,21 +363,21 @@ async fn next_turn(
 }
 
 /// Adds what each offered change would do to the cluster.
-pub(crate) fn add_effects(found: &mut Interpretation, topology: &Topology) {
+pub(crate) fn add_effects(found: &mut Interpretation, metadata: &ClusterMetadata) {
     found.effects = found
         .choices()
         .iter()
-        .filter_map(|command| Some((command.clone(), effect(command, topology)?)))
+        .filter_map(|command| Some((command.clone(), effect(command, metadata)?)))
         .collect();
 }
 
-fn effect(command: &str, topology: &Topology) -> Option<String> {
+fn effect(command: &str, metadata: &ClusterMetadata) -> Option<String> {
     match read_request(command).ok()? {
         RequestBody::Change(ChangeCommand::Propose { request, .. }) => {
-            Some(request_effect(&request, topology))
+            Some(request_effect(&request, metadata))
         }
         RequestBody::Change(ChangeCommand::Preview { request, .. }) => {
-            Some(format!("preview: {}", request_effect(&request, topology)))
+            Some(format!("preview: {}", request_effect(&request, metadata)))
         }
         _ => None,
     }

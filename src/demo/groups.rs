@@ -51,7 +51,7 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
 /// `ends` are the highest log ends so far. The last reading of a new leader can be older than that
 /// of the leader before it, and a commit that followed it would look like a reset.
 fn reading(
-    TopicMetrics { topology, log_ends }: &TopicMetrics,
+    TopicMetrics { metadata, log_ends }: &TopicMetrics,
     ends: &mut BTreeMap<PartitionId, Offset>,
     wall_ms: u64,
 ) -> GroupsReading {
@@ -60,7 +60,7 @@ fn reading(
         ..GroupsReading::default()
     };
     let mut log_ends = log_ends.sorted_lookup();
-    for (id, partition) in &topology.partitions {
+    for (id, partition) in &metadata.partitions {
         if let Some(end) = partition
             .leader
             .and_then(|leader| log_ends.get(id, leader))
@@ -80,11 +80,11 @@ fn reading(
         }
     }
 
-    let Some(coordinator) = topology
+    let Some(coordinator) = metadata
         .brokers
         .keys()
         .copied()
-        .find(|broker| topology.is_active(*broker))
+        .find(|broker| metadata.is_active(*broker))
     else {
         return reading;
     };

@@ -16,9 +16,9 @@ use super::kafka_access::KafkaAccess;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_failover::policy::Mode;
 use tanist_kafka_client::wire::{
-    Allowed, Api, ClusterView, Configured, Connection, ElectionKind, Endpoint, Operation, Order,
-    PartitionOutcome, ReplicaSide, ResponseError, Rights, TopicFilter, TopicPartition, Topology,
-    WireError,
+    Allowed, Api, ClusterView, Configured, Connection, ElectionKind, Endpoint, MetadataView,
+    Operation, Order, PartitionOutcome, ReplicaSide, ResponseError, Rights, TopicFilter,
+    TopicPartition, WireError,
 };
 use tanist_kafka_operations::ReplicationFactorChange;
 use tanist_kafka_operations::read_cost::{self, ClusterSize};
@@ -67,17 +67,17 @@ pub(crate) async fn check(
     settings: CheckupSettings,
     rights: Rights,
 ) -> Checkup {
-    let topology = connection.topology(TopicFilter::All, DOCTOR_TIMEOUT).await;
+    let metadata = connection.metadata(TopicFilter::All, DOCTOR_TIMEOUT).await;
     let allowed = connection
         .allowed(DOCTOR_TIMEOUT)
         .await
         .map(|answer| answer.body);
-    let visible = topology
+    let visible = metadata
         .as_ref()
         .map(|answer| answer.body.topics.len())
         .unwrap_or_default();
 
-    let metadata = match &topology {
+    let topic_access = match &metadata {
         Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
         Err(error) => TopicAccess::all(&access_of(error)),
     };
@@ -105,26 +105,26 @@ pub(crate) async fn check(
     };
 
     let access = [
-        (Ability::ReadMetadata, access(&topology)),
-        (Ability::ReadTopicSettings, metadata.settings),
-        (Ability::ReadLogEnds, metadata.log_ends),
+        (Ability::ReadMetadata, access(&metadata)),
+        (Ability::ReadTopicSettings, topic_access.settings),
+        (Ability::ReadLogEnds, topic_access.log_ends),
         (Ability::ReadQuorum, quorum),
         (Ability::ReadReassignments, reassignments),
         (Ability::ReadLogDirs, log_dirs),
         (Ability::MoveLeadership, move_leadership),
         (Ability::RemoveFromIsr, remove_from_isr),
-        (Ability::AddPartitions, metadata.add_partitions),
-        (Ability::ChangeTopicSettings, metadata.change_settings),
+        (Ability::AddPartitions, topic_access.add_partitions),
+        (Ability::ChangeTopicSettings, topic_access.change_settings),
         (Ability::CreateTopics, changes(Ability::CreateTopics)),
         (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
-        (Ability::CompareCopies, metadata.compare_copies),
+        (Ability::CompareCopies, topic_access.compare_copies),
     ];
 
     let session_ms = broker_setting(connection, &cluster, KafkaTimeout::BrokerSession.name()).await;
     let session_timeout = session_ms
         .and_then(|ms| ms.parse().ok())
         .map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis);
-    let topics = || topology.iter().flat_map(|answer| &answer.body.topics);
+    let topics = || metadata.iter().flat_map(|answer| &answer.body.topics);
     let no_offsets_topic = broker_setting(connection, &cluster, NoOffsetsTopic::SETTING)
         .await
         .and_then(|replicas| {
@@ -146,11 +146,11 @@ pub(crate) async fn check(
         release: connection.features().release(),
         brokers: cluster.nodes.len(),
         topics: visible,
-        reading_load: topology
+        reading_load: metadata
             .as_ref()
             .ok()
             .map(|answer| read_cost::estimate(cluster_size(&answer.body))),
-        partitions_per_broker: topology
+        partitions_per_broker: metadata
             .map(|answer| partitions_per_broker(&answer.body))
             .unwrap_or_default(),
         lacks_other_replicas,
@@ -161,7 +161,7 @@ pub(crate) async fn check(
         access: access.into(),
         session_timeout,
         unneeded_rights: allowed.map(Allowed::unneeded).unwrap_or_default(),
-        unneeded_topic_rights: metadata.unneeded_rights,
+        unneeded_topic_rights: topic_access.unneeded_rights,
         settings,
     }
 }
@@ -189,20 +189,20 @@ pub(crate) async fn broker_setting(
         .find_map(|setting| setting.value)
 }
 
-fn cluster_size(topology: &Topology) -> ClusterSize {
-    let partitions = topology.topics.iter().flat_map(|topic| &topic.partitions);
+fn cluster_size(metadata: &MetadataView) -> ClusterSize {
+    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
     ClusterSize {
-        brokers: topology.brokers.len(),
-        topics: topology.topics.len(),
+        brokers: metadata.brokers.len(),
+        topics: metadata.topics.len(),
         partitions: partitions.clone().count(),
         replicas: partitions.map(|partition| partition.replicas.len()).sum(),
     }
 }
 
 /// Returns the partitions of the broker that has the most replicas.
-fn partitions_per_broker(topology: &Topology) -> u64 {
+fn partitions_per_broker(metadata: &MetadataView) -> u64 {
     let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
-    let partitions = topology.topics.iter().flat_map(|topic| &topic.partitions);
+    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
     for broker in partitions.flat_map(|partition| &partition.replicas) {
         let count = counts.entry(*broker).or_default();
         *count = count.saturating_add(1);
@@ -421,9 +421,9 @@ impl TopicAccess {
 async fn check_topics(
     connection: &Connection,
     cluster: &ClusterView,
-    topology: &Topology,
+    metadata: &MetadataView,
 ) -> TopicAccess {
-    let Some(topic) = topology.topics.first() else {
+    let Some(topic) = metadata.topics.first() else {
         // A user without rights sees an empty cluster, and so does everybody on a new one.
         let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
         return TopicAccess::all(&Access::Unanswered(empty));
@@ -446,7 +446,7 @@ async fn check_topics(
         .iter()
         .find(|node| node.endpoint == *connection.peer())
         .map(|node| node.id);
-    let hosted = topology.topics.iter().find_map(|topic| {
+    let hosted = metadata.topics.iter().find_map(|topic| {
         let mut partitions = topic.partitions.iter();
         let hosted = partitions
             .find(|partition| own.is_some_and(|own| partition.replicas.contains(&own)))?;

@@ -263,7 +263,7 @@ pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> anyhow::Result<Clus
             let connection = Connection::open(broker, &kafka.connect).await?;
             Ok::<_, WireError>(
                 connection
-                    .topology(TopicFilter::Brokers, CLUSTER_ID_TIMEOUT)
+                    .metadata(TopicFilter::Brokers, CLUSTER_ID_TIMEOUT)
                     .await?
                     .body
                     .cluster_id,

@@ -21,12 +21,12 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
-    ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, ReadScope, TopologyReading,
+    ConnectionEvent, Fact, MetadataReading, Observation, PingOutcome, QuorumReading, ReadScope,
 };
 use tanist_model::failover::plan::{Action, OriginalAssignment, StepCondition};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_observe::assemble::{SnapshotInputs, assemble};
 use tanist_observe::tracker::BrokerTracker;
 
@@ -179,7 +179,7 @@ proptest! {
             };
             for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
                 for id in moved.partitions.iter() {
-                    let known = &snapshot.topology.partitions[&id];
+                    let known = &snapshot.metadata.partitions[&id];
                     let clean = known.isr.contains(&moved.new_leader)
                         || (known.isr.is_empty() && known.elr.contains(&moved.new_leader));
                     prop_assert!(clean, "{id} to {:?}", moved.new_leader);
@@ -208,7 +208,7 @@ proptest! {
                     .iter()
                     .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
                 {
-                    let known = &snapshot.topology.partitions[&id];
+                    let known = &snapshot.metadata.partitions[&id];
                     prop_assert!(
                         moved.changes_every_place(),
                         "Kafka's controllers could halt: {:?}",
@@ -246,12 +246,12 @@ proptest! {
                     ),
                     Action::Unregister { broker } => (
                         *broker,
-                        snapshot.topology.partitions.keys().copied().collect(),
+                        snapshot.metadata.partitions.keys().copied().collect(),
                     ),
                     _ => (BrokerId(0), BTreeSet::new()),
                 };
-                let harmed = snapshot.topology.partitions.iter().filter(|(id, known)| {
-                    let min = snapshot.topology.topics[&id.topic]
+                let harmed = snapshot.metadata.partitions.iter().filter(|(id, known)| {
+                    let min = snapshot.metadata.topics[&id.topic]
                         .min_isr
                         .map_or(1, usize::from)
                         .min(known.replicas.len());
@@ -343,7 +343,7 @@ fn decision_about_500_partitions_fits_one_raft_entry() {
     let led = PLAIN.replace("p0..p5", "p0..p499");
     let (snapshot, policy) = parse(&format!("{led}{REFUSED}"));
     let decision = recorded(&snapshot, &evaluate(&snapshot, &policy)[0]);
-    assert_eq!(decision.snapshot.topology.partitions.len(), 500);
+    assert_eq!(decision.snapshot.metadata.partitions.len(), 500);
     let bytes =
         tanist_model::basics::canonical_json::to_canonical_bytes(&decision).expect("canonical");
     assert!(bytes.len() < ENTRY_BYTES_MAX, "{} bytes", bytes.len());
@@ -406,7 +406,7 @@ fn failback_decision_can_be_repeated_from_its_record() {
     )
     .expect("a plan");
     let pruned = prune_to_plan(&snapshot, &plan);
-    assert_eq!(pruned.topology.partitions.len(), 100);
+    assert_eq!(pruned.metadata.partitions.len(), 100);
 
     let decision = Decision {
         is_earlier_plan: false,
@@ -466,24 +466,24 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     let now = Timestamp(60_000_000);
     let ago = |ms: u64| now.minus(std::time::Duration::from_millis(ms));
     let mut sources: Vec<Vec<Fact>> = Vec::new();
-    let topology_facts = |topology, sources, sent_at| {
-        vec![Fact::Topology(TopologyReading {
-            topology,
+    let metadata_facts = |metadata, sources, sent_at| {
+        vec![Fact::ClusterMetadata(MetadataReading {
+            metadata,
             sources,
             sent_at,
             scope: ReadScope::Cluster,
         })]
     };
 
-    sources.push(topology_facts(
-        Arc::clone(&snapshot.topology),
+    sources.push(metadata_facts(
+        Arc::clone(&snapshot.metadata),
         BTreeSet::new(),
         ago(40),
     ));
     for (broker, late, ahead) in [(2, 90, 0), (3, 60, 1)] {
         let source = [BrokerId(broker)].into();
-        sources.push(topology_facts(
-            Arc::new(metadata_of_broker(&snapshot.topology, ahead)),
+        sources.push(metadata_facts(
+            Arc::new(metadata_of_broker(&snapshot.metadata, ahead)),
             source,
             ago(late),
         ));
@@ -495,8 +495,8 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
         Listener("CLIENTS".into()),
         BTreeSet::new(),
     );
-    for broker in snapshot.topology.brokers.keys() {
-        for id in snapshot.topology.partitions.keys() {
+    for broker in snapshot.metadata.brokers.keys() {
+        for id in snapshot.metadata.partitions.keys() {
             let Some(end) = snapshot.log_ends.get(id, *broker) else {
                 continue;
             };
@@ -512,7 +512,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
 
     let brokers = |end| {
         snapshot
-            .topology
+            .metadata
             .brokers
             .keys()
             .map(|broker| (*broker, Offset(end)))
@@ -572,8 +572,8 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
 }
 
 /// Metadata as a broker returns it: older for some partitions and newer for others.
-fn metadata_of_broker(topology: &Topology, ahead: i32) -> Topology {
-    let mut metadata = topology.clone();
+fn metadata_of_broker(metadata: &ClusterMetadata, ahead: i32) -> ClusterMetadata {
+    let mut metadata = metadata.clone();
     for (id, partition) in &mut metadata.partitions {
         let elected_later = id.number % 3 == ahead;
         partition.leader_epoch.0 += if elected_later { 1 } else { -1 };

@@ -219,7 +219,7 @@ fn controller_has_no_circle_of_imports() {
 
 #[test]
 fn model_has_no_circle_of_imports() {
-    // A module such as `kafka::topology` counts as one with its private files.
+    // A module such as `kafka::metadata` counts as one with its private files.
     let module = |file: &String| file.split("::").take(2).collect::<Vec<_>>().join("::");
     let mut modules: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (file, imported) in imports(MODEL) {

@@ -20,8 +20,8 @@ use tanist_model::basics::input::TopicName;
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest};
+use tanist_model::kafka::metadata::{BrokerState, Topic};
 use tanist_model::kafka::timeouts;
-use tanist_model::kafka::topology::{BrokerState, Topic};
 use tanist_model::settings::topic::{MIN_ISR, UNCLEAN_ELECTIONS};
 use tanist_observe::readings::Readings;
 
@@ -141,14 +141,14 @@ impl<'a> Advisor<'a> {
             return None;
         }
 
-        let all = self.cluster.topology.partitions.values();
+        let all = self.cluster.metadata.partitions.values();
         let hosted = all.filter(|partition| partition.replicas.contains(&broker));
         let partitions = count(hosted.count());
         advice(Problem::DeadBroker { broker, partitions }, request, plan)
     }
 
     fn spread_load(&self) -> Result<(Vec<Advice>, Option<UncheckedLoad>), ChangeRefusal> {
-        let brokers = &self.cluster.topology.brokers;
+        let brokers = &self.cluster.metadata.brokers;
         let down: BTreeSet<_> = brokers
             .iter()
             .filter(|(_, broker)| broker.state != BrokerState::Active)
@@ -248,7 +248,7 @@ impl<'a> Advisor<'a> {
         let partitions: Vec<HotPartition> = worst
             .into_iter()
             .filter_map(|(id, (percent, goal))| {
-                let topic = self.cluster.topology.topics.get(&id.topic)?.name.clone();
+                let topic = self.cluster.metadata.topics.get(&id.topic)?.name.clone();
                 Some(HotPartition {
                     topic,
                     number: id.number,
@@ -267,7 +267,7 @@ impl<'a> Advisor<'a> {
     /// Returns the topics that need more replicas, the worst first.
     fn weak_topics(&self) -> Vec<WeakTopic<'a>> {
         let mut weak: BTreeMap<TopicId, WeakTopic<'a>> = BTreeMap::new();
-        for (id, partition, topic) in self.cluster.topology.partitions_with_topics() {
+        for (id, partition, topic) in self.cluster.metadata.partitions_with_topics() {
             let Some(topic) = topic else { continue };
             let replicas = factor(partition.replicas.len());
             if replicas >= self.replicas_min && partition.has_spare_replica(Some(topic)) {
@@ -335,7 +335,7 @@ impl<'a> Advisor<'a> {
     /// Returns the topics for which Kafka may elect a leader that lacks records, with their
     /// partitions.
     fn unclean_topics(&self) -> Vec<(&'a Topic, u32)> {
-        let topology = self.cluster.topology;
+        let metadata = self.cluster.metadata;
         let mut unclean: Vec<(&Topic, u32)> = Vec::new();
         for (id, values) in self.cluster.readings.topic_settings.iter() {
             let is_allowed = values
@@ -344,7 +344,7 @@ impl<'a> Advisor<'a> {
             if !is_allowed {
                 continue;
             }
-            let Some(topic) = topology.topics.get(id) else {
+            let Some(topic) = metadata.topics.get(id) else {
                 continue;
             };
 
@@ -369,7 +369,7 @@ impl<'a> Advisor<'a> {
     /// others, with their replicas.
     fn unconfirmed_topics(&self) -> Vec<(&'a Topic, u32)> {
         let mut fewest: BTreeMap<TopicId, (&'a Topic, usize)> = BTreeMap::new();
-        for (id, partition, topic) in self.cluster.topology.partitions_with_topics() {
+        for (id, partition, topic) in self.cluster.metadata.partitions_with_topics() {
             // Without the setting's value, there is nothing to advise.
             let Some(topic) = topic.filter(|topic| !topic.internal && topic.min_isr == Some(1))
             else {

@@ -11,12 +11,12 @@ use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, Rack, TopicId};
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers};
-use tanist_model::kafka::topology::{Partition, Topic, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, Topic};
 use tanist_observe::readings::{BrokerLogDirs, Disks, Readings, Volume, per_replica};
 
 pub(super) struct Cluster<'a> {
     pub(super) readings: &'a Readings,
-    pub(super) topology: &'a Topology,
+    pub(super) metadata: &'a ClusterMetadata,
     moving: BTreeSet<PartitionId>,
     pub(super) excluded: ExcludedBrokers,
     pub(super) work: PlannedWork,
@@ -44,19 +44,19 @@ impl<'a> Cluster<'a> {
         readings: &'a Readings,
         past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
     ) -> Result<Self, ChangeRefusal> {
-        let topology = &readings
-            .topology
+        let metadata = &readings
+            .metadata
             .as_ref()
             .ok_or(ChangeRefusal::ClusterUnknown)?
-            .topology;
+            .metadata;
         let excluded = ExcludedBrokers {
-            drained: drained_brokers(past, topology),
+            drained: drained_brokers(past, metadata),
             ..ExcludedBrokers::default()
         };
 
         Ok(Self {
             readings,
-            topology,
+            metadata,
             moving: readings.moving_partitions(),
             excluded,
             work: PlannedWork::default(),
@@ -79,14 +79,14 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn topic(&self, name: &TopicName) -> Result<(TopicId, &Topic), ChangeRefusal> {
-        self.topology
+        self.metadata
             .topics
             .iter()
             .find(|(_, topic)| topic.name == name.text())
             .map(|(id, topic)| (*id, topic))
             .ok_or_else(|| ChangeRefusal::UnknownTopic {
                 topic: name.clone(),
-                similar: self.topology.topics_like(name.text()),
+                similar: self.metadata.topics_like(name.text()),
             })
     }
 
@@ -94,16 +94,16 @@ impl<'a> Cluster<'a> {
         &self,
         topic: TopicId,
     ) -> impl Iterator<Item = (PartitionId, &Partition)> {
-        self.topology.partitions_of(topic)
+        self.metadata.partitions_of(topic)
     }
 
     pub(super) fn check_broker(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
-        if self.topology.brokers.contains_key(&broker) {
+        if self.metadata.brokers.contains_key(&broker) {
             return Ok(());
         }
         Err(ChangeRefusal::UnknownBroker {
             broker,
-            known: self.topology.brokers.keys().copied().collect(),
+            known: self.metadata.brokers.keys().copied().collect(),
         })
     }
 
@@ -114,17 +114,17 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn active_brokers(&self) -> BTreeSet<BrokerId> {
-        self.topology
+        self.metadata
             .brokers
             .keys()
             .copied()
-            .filter(|broker| self.topology.is_active(*broker))
+            .filter(|broker| self.metadata.is_active(*broker))
             .collect()
     }
 
     /// Returns whether the broker can take replicas.
     fn is_usable(&self, broker: BrokerId) -> bool {
-        self.topology.is_active(broker)
+        self.metadata.is_active(broker)
             && !self.excluded.drained.contains(&broker)
             && !self.excluded.maintenance.contains(&broker)
             && self
@@ -135,7 +135,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn rack(&self, broker: BrokerId) -> Option<&Rack> {
-        self.topology.brokers.get(&broker)?.rack.as_ref()
+        self.metadata.brokers.get(&broker)?.rack.as_ref()
     }
 
     /// Returns the number of racks of these brokers. Brokers without a rack count as one rack.
@@ -148,7 +148,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn usable_brokers(&self) -> impl Iterator<Item = BrokerId> {
-        self.topology
+        self.metadata
             .brokers
             .keys()
             .copied()
@@ -156,7 +156,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn has_racks(&self) -> bool {
-        self.topology
+        self.metadata
             .brokers
             .values()
             .any(|broker| broker.rack.is_some())
@@ -164,7 +164,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns the size of the partition's largest replica.
     pub(super) fn bytes(&self, id: &PartitionId) -> Option<u64> {
-        let partition = self.topology.partitions.get(id)?;
+        let partition = self.metadata.partitions.get(id)?;
         partition
             .replicas
             .iter()
@@ -187,7 +187,7 @@ impl<'a> Cluster<'a> {
     pub(super) fn balance_input(&self, policy: &Policy) -> BalanceInput {
         let replica_bytes = self.mean_replica_bytes();
         let mut brokers = BTreeMap::new();
-        for &id in self.topology.brokers.keys() {
+        for &id in self.metadata.brokers.keys() {
             let capacity = BrokerCapacity {
                 rack: self.rack(id).cloned(),
                 disk_bytes: self.kafka_disk_bytes(id, replica_bytes),
@@ -202,8 +202,8 @@ impl<'a> Cluster<'a> {
         let mut sizes = sizes.sorted_lookup();
         let mut rates = rates.sorted_lookup();
 
-        let mut partitions = Vec::with_capacity(self.topology.partitions.len());
-        for (id, partition) in &self.topology.partitions {
+        let mut partitions = Vec::with_capacity(self.metadata.partitions.len());
+        for (id, partition) in &self.metadata.partitions {
             let bytes = partition
                 .replicas
                 .iter()
@@ -230,7 +230,7 @@ impl<'a> Cluster<'a> {
         let brokers = self.readings.disk_usage.values();
         let bytes = brokers.fold(0, |sum: u64, (bytes, _)| sum.saturating_add(*bytes));
         let replicas: usize = self
-            .topology
+            .metadata
             .partitions
             .values()
             .map(|partition| partition.replicas.len())

@@ -152,7 +152,7 @@ impl Planner<'_> {
         let mut unhealthy = Vec::new();
         let mut fewer_racks = Vec::new();
         for change in changes {
-            let Some(partition) = self.cluster.topology.partitions.get(&change.partition) else {
+            let Some(partition) = self.cluster.metadata.partitions.get(&change.partition) else {
                 continue;
             };
 
@@ -200,7 +200,7 @@ impl Planner<'_> {
             // The drains of two dead replicas of a partition would each wait for the other broker.
             let drains_dead_broker = match &self.request {
                 ChangeRequest::Drain { broker: drained } => {
-                    !self.cluster.topology.is_active(*drained)
+                    !self.cluster.metadata.is_active(*drained)
                 }
                 _ => false,
             };
@@ -225,15 +225,15 @@ impl Planner<'_> {
     }
 
     fn partition_min_isr(&self, change: &ReplicaChange) -> Option<usize> {
-        let topology = self.cluster.topology;
-        let partition = topology.partitions.get(&change.partition)?;
-        partition.min_isr(topology.topics.get(&change.partition.topic))
+        let metadata = self.cluster.metadata;
+        let partition = metadata.partitions.get(&change.partition)?;
+        partition.min_isr(metadata.topics.get(&change.partition.topic))
     }
 
     /// Returns a broker that is down, keeps its replica, and must return before Kafka can end the
     /// move. Kafka 4.3 waits only if the partition gets fewer replicas (KAFKA-19975).
     pub(super) fn awaited_broker(&self, change: &ReplicaChange) -> Option<BrokerId> {
-        let partition = self.cluster.topology.partitions.get(&change.partition)?;
+        let partition = self.cluster.metadata.partitions.get(&change.partition)?;
         let must_wait = change.to.len() < change.from.len()
             || (change.copies_data() && !self.cluster.readings.moves_end_without_other_replicas());
         if !must_wait {
@@ -243,7 +243,7 @@ impl Planner<'_> {
         change.to.iter().copied().find(|broker| {
             change.from.contains(broker)
                 && !partition.isr.contains(broker)
-                && !self.cluster.topology.is_active(*broker)
+                && !self.cluster.metadata.is_active(*broker)
         })
     }
 
@@ -284,7 +284,7 @@ impl Planner<'_> {
     /// Returns the new number of replicas and `min.insync.replicas` if the partition has no copy to
     /// spare afterwards.
     fn lost_spare_copy(&self, change: &ReplicaChange) -> Option<(u16, u16)> {
-        let min_isr = min_isr(self.cluster.topology.topics.get(&change.partition.topic)?);
+        let min_isr = min_isr(self.cluster.metadata.topics.get(&change.partition.topic)?);
         let replicas = factor(change.to.len());
         (change.to.len() != change.from.len() && replicas <= min_isr).then_some((replicas, min_isr))
     }
@@ -308,9 +308,9 @@ impl Planner<'_> {
     /// Returns the largest number of preferred leaders of a broker before and after, in percent of
     /// the mean.
     fn leaders_percent(&self, new_leaders: &[ReplicaChange]) -> Option<(u32, u32)> {
-        let topology = self.cluster.topology;
+        let metadata = self.cluster.metadata;
         let mut leaders: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        for partition in topology.partitions.values() {
+        for partition in metadata.partitions.values() {
             if let Some(first) = partition.replicas.first() {
                 *leaders.entry(*first).or_default() += 1;
             }
@@ -334,7 +334,7 @@ impl Planner<'_> {
         let most = leaders.values().max()?;
         most.saturating_mul(100)
             .saturating_mul(brokers)
-            .checked_div(self.cluster.topology.partitions.len())
+            .checked_div(self.cluster.metadata.partitions.len())
             .map(count)
     }
 
@@ -588,7 +588,7 @@ impl<'a> Costs<'a> {
             let bytes = known.unwrap_or(0);
             let leader = self
                 .cluster
-                .topology
+                .metadata
                 .partitions
                 .get(&change.partition)
                 .and_then(|partition| partition.leader);
@@ -685,7 +685,7 @@ impl<'a> Costs<'a> {
     /// Compares all brokers, as [`measure`](super::measure) does afterwards.
     fn fullest_disk(&self) -> Option<DiskForecast> {
         self.cluster
-            .topology
+            .metadata
             .brokers
             .keys()
             .filter_map(|broker| self.disk_forecast(*broker))

@@ -14,18 +14,18 @@ use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::gap::Gap;
-use tanist_model::kafka::topology::has_same_brokers;
+use tanist_model::kafka::metadata::has_same_brokers;
 
 impl Planner<'_> {
     /// Gives each partition of the brokers to the in-sync replica that leads the fewest partitions,
     /// among those that have the records.
     pub(super) fn demote(&self, brokers: &BTreeSet<BrokerId>) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
-        let topology = self.cluster.topology;
+        let metadata = self.cluster.metadata;
         let work = &self.cluster.work;
 
         let mut led: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        for partition in topology.partitions.values() {
+        for partition in metadata.partitions.values() {
             if let Some(leader) = partition.leader {
                 *led.entry(leader).or_default() += 1;
             }
@@ -34,7 +34,7 @@ impl Planner<'_> {
         let gaps = self.cluster.readings.gaps(&Default::default());
         let mut changes = Vec::new();
         let mut kept = Vec::new();
-        for (id, partition) in &topology.partitions {
+        for (id, partition) in &metadata.partitions {
             let preferred = partition.replicas.first().copied();
             let is_led = partition
                 .leader
@@ -95,7 +95,7 @@ impl Planner<'_> {
 
     fn can_take_over(&self, broker: BrokerId) -> bool {
         !self.cluster.work.maintenance.contains(&broker)
-            && self.cluster.topology.is_active(broker)
+            && self.cluster.metadata.is_active(broker)
             && self.cluster.may_lead(broker, self.policy)
     }
 
@@ -106,7 +106,7 @@ impl Planner<'_> {
         brokers: &BTreeSet<BrokerId>,
     ) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
-        let topology = self.cluster.topology;
+        let metadata = self.cluster.metadata;
         let work = &self.cluster.work;
         if let Some(broker) = brokers.difference(&work.demoted).next() {
             return Err(ChangeRefusal::NotDemoted { broker: *broker });
@@ -119,7 +119,7 @@ impl Planner<'_> {
         let mut changes = Vec::new();
         let mut not_in_sync = Vec::new();
         for (id, order) in &work.orders_before_demotion {
-            let Some(partition) = topology.partitions.get(id) else {
+            let Some(partition) = metadata.partitions.get(id) else {
                 continue;
             };
             let Some(first) = order.first() else {

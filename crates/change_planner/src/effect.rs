@@ -28,9 +28,9 @@ pub fn measure(
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
 ) -> Option<Measurement> {
     let cluster = Cluster::new(readings, past).ok()?;
-    let topology = cluster.topology;
+    let metadata = cluster.metadata;
     let leaders = readings
-        .topology
+        .metadata
         .as_ref()?
         .loads
         .iter()
@@ -40,14 +40,14 @@ pub fn measure(
         .iter()
         .filter_map(|(id, (_, bytes_per_s))| Some((*id, (*bytes_per_s)?)));
 
-    let fullest_disk_percent = topology
+    let fullest_disk_percent = metadata
         .brokers
         .keys()
         .filter_map(|broker| u8::try_from(cluster.disks(*broker)?.percent()).ok())
         .max();
     let racks = if cluster.has_racks() {
         moved_partitions(plan)
-            .filter_map(|change| topology.partitions.get(&change.partition))
+            .filter_map(|change| metadata.partitions.get(&change.partition))
             .map(|partition| count(cluster.racks(partition.replicas.iter().copied())))
             .min()
     } else {
@@ -64,9 +64,9 @@ pub fn measure(
         ..Measurement::default()
     };
 
-    for row @ (_, partition, _) in topology.partitions_with_topics() {
+    for row @ (_, partition, _) in metadata.partitions_with_topics() {
         let is_refusing = !FreshFailures::default()
-            .outlook(topology, row)
+            .outlook(metadata, row)
             .now
             .accepts_writes();
         let lacks_replica =

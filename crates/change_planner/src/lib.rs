@@ -49,7 +49,7 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topic};
+use tanist_model::kafka::metadata::{NamedPartitions, PartitionSet, Topic};
 use tanist_observe::applications::TopicsByGroup;
 use tanist_observe::readings::Readings;
 
@@ -226,7 +226,7 @@ impl Planner<'_> {
             ChangeRequest::Create { topic, .. } => topic.text().to_owned(),
             _ => self
                 .cluster
-                .topology
+                .metadata
                 .topics
                 .get(&id)
                 .map_or_else(|| id.to_string(), |topic| topic.name.clone()),

@@ -5,7 +5,7 @@ use super::Planner;
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{ChangeRequest, TopicOwner};
-use tanist_model::kafka::topology::Topic;
+use tanist_model::kafka::metadata::Topic;
 
 /// What a tool has to change.
 pub(super) enum OwnedField<'a> {

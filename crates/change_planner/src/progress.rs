@@ -6,11 +6,11 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, has_same_brokers};
 
 use crate::copy::is_throttle;
 
-/// What a running change does next, as [`next_step`] finds it from the present topology.
+/// What a running change does next, as [`next_step`] finds it from the present metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NextStep {
     /// Send this step. When Kafka has accepted it, `index + 1` steps are done.
@@ -35,13 +35,13 @@ enum CopyState {
 
 /// Returns what a running change does next. `steps_done` counts the steps that Kafka has accepted.
 ///
-/// The topology must be newer than Kafka's last answer. Otherwise a step is sent again, which
+/// The metadata must be newer than Kafka's last answer. Otherwise a step is sent again, which
 /// changes nothing. If somebody has cancelled a reassignment, it begins again. Partitions that
 /// somebody else has moved stay where they are.
 pub fn next_step(
     plan: &ChangePlan,
     steps_done: usize,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     reassigning: &BTreeSet<PartitionId>,
 ) -> NextStep {
     let last_accepted = steps_done.saturating_sub(1);
@@ -52,8 +52,8 @@ pub fn next_step(
                 let mut open = Vec::new();
                 let mut copying = 0_u32;
                 for change in partitions {
-                    match progress(change, topology, reassigning) {
-                        CopyState::Open => open.push(from_current_replicas(change, topology)),
+                    match progress(change, metadata, reassigning) {
+                        CopyState::Open => open.push(from_current_replicas(change, metadata)),
                         CopyState::Copying => copying = copying.saturating_add(1),
                         CopyState::Done => {}
                     }
@@ -72,7 +72,7 @@ pub fn next_step(
                 existing,
                 replicas,
             } => {
-                let partitions = topology.partitions_of(*topic).count();
+                let partitions = metadata.partitions_of(*topic).count();
                 let is_unchanged = u32::try_from(partitions) == Ok(*existing);
 
                 // Brokers show the partitions a moment after Kafka's answer. If the change ended
@@ -87,7 +87,7 @@ pub fn next_step(
             }
             ChangeStep::Recover { partitions } => {
                 let mut open = partitions.clone();
-                open.retain(|recovery| recovery.progress(topology) != RecoveryProgress::Done);
+                open.retain(|recovery| recovery.progress(metadata) != RecoveryProgress::Done);
 
                 // The next elections wait until the right replicas are seen to have won these.
                 if is_accepted && !open.is_empty() {
@@ -102,13 +102,13 @@ pub fn next_step(
             ChangeStep::MoveLeaders { partitions } => {
                 let open: Vec<ReplicaChange> = partitions
                     .iter()
-                    .filter(|change| !has_leader(change, &plan.request, topology))
+                    .filter(|change| !has_leader(change, &plan.request, metadata))
                     .cloned()
                     .collect();
                 (!open.is_empty()).then_some(ChangeStep::MoveLeaders { partitions: open })
             }
             ChangeStep::CreateTopic(topic) => {
-                let exists = topology
+                let exists = metadata
                     .topics
                     .values()
                     .any(|known| known.name == topic.name.text());
@@ -120,7 +120,7 @@ pub fn next_step(
                 open.retain(|setting| {
                     let topic = setting.owner.topic();
                     !is_throttle(&setting.name)
-                        || topic.is_none_or(|topic| topology.topics.contains_key(&topic))
+                        || topic.is_none_or(|topic| metadata.topics.contains_key(&topic))
                 });
                 (!open.is_empty()).then_some(ChangeStep::ChangeSettings { settings: open })
             }
@@ -139,11 +139,11 @@ pub fn next_step(
 
 fn progress(
     change: &ReplicaChange,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     reassigning: &BTreeSet<PartitionId>,
 ) -> CopyState {
     // The topic may have been deleted.
-    let Some(partition) = topology.partitions.get(&change.partition) else {
+    let Some(partition) = metadata.partitions.get(&change.partition) else {
         return CopyState::Done;
     };
 
@@ -175,8 +175,8 @@ fn broker_set(replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
 }
 
 /// A failover may have changed the order of the replicas meanwhile.
-fn from_current_replicas(change: &ReplicaChange, topology: &Topology) -> ReplicaChange {
-    let current = topology
+fn from_current_replicas(change: &ReplicaChange, metadata: &ClusterMetadata) -> ReplicaChange {
+    let current = metadata
         .partitions
         .get(&change.partition)
         .map(|partition| partition.replicas.clone());
@@ -186,8 +186,8 @@ fn from_current_replicas(change: &ReplicaChange, topology: &Topology) -> Replica
     }
 }
 
-fn has_leader(change: &ReplicaChange, request: &ChangeRequest, topology: &Topology) -> bool {
-    let Some(partition) = topology.partitions.get(&change.partition) else {
+fn has_leader(change: &ReplicaChange, request: &ChangeRequest, metadata: &ClusterMetadata) -> bool {
+    let Some(partition) = metadata.partitions.get(&change.partition) else {
         return true;
     };
 

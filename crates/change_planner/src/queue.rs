@@ -11,18 +11,18 @@ use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 use tanist_observe::readings::Readings;
 
 /// Returns the new replicas of all partitions that these plans still move. The plans run one after
 /// the other.
 pub fn expected_replicas<'a>(
     plans: impl IntoIterator<Item = &'a Arc<ChangePlan>>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> BTreeMap<PartitionId, &'a [BrokerId]> {
     let mut expected: BTreeMap<PartitionId, &[BrokerId]> = BTreeMap::new();
     for change in plans.into_iter().flat_map(|plan| plan.replica_changes()) {
-        let Some(partition) = topology.partitions.get(&change.partition) else {
+        let Some(partition) = metadata.partitions.get(&change.partition) else {
             continue;
         };
 
@@ -46,19 +46,19 @@ pub fn expected_replicas<'a>(
 
 /// Returns what the brokers will report when these plans are carried out.
 pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Readings {
-    let Some(known) = &mut readings.topology else {
+    let Some(known) = &mut readings.metadata else {
         return readings;
     };
 
-    let expected = expected_replicas(plans, &known.topology);
+    let expected = expected_replicas(plans, &known.metadata);
     if expected.is_empty() {
         return readings;
     }
 
     let mut sizes: BTreeMap<BrokerId, Vec<(PartitionId, Option<u64>)>> = BTreeMap::new();
-    let topology = Arc::make_mut(&mut known.topology);
+    let metadata = Arc::make_mut(&mut known.metadata);
     for (id, replicas) in expected {
-        let Some(partition) = topology.partitions.get_mut(&id) else {
+        let Some(partition) = metadata.partitions.get_mut(&id) else {
             continue;
         };
         // Nothing is copied without a leader, and a recovery must see that there is none.
@@ -110,7 +110,7 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
 /// plan depends on that. The change must not have begun.
 pub fn basis_holds(
     plan: &ChangePlan,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
     queued: &[Arc<ChangePlan>],
 ) -> bool {
@@ -122,18 +122,18 @@ pub fn basis_holds(
         },
     ] = plan.steps.as_slice()
     {
-        let partitions = topology.partitions_of(*topic).count();
+        let partitions = metadata.partitions_of(*topic).count();
         // Kafka may have carried out a request whose answer was lost. A new plan for "six more"
         // would add them twice.
         if plan.partition_total() == Some((*topic, partitions)) {
             return true;
         }
 
-        let factor = topology
+        let factor = metadata
             .partitions_of(*topic)
             .map(|(_, partition)| partition.replicas.len())
             .max();
-        let mut drained = drained_brokers(past, topology);
+        let mut drained = drained_brokers(past, metadata);
         for queued in queued {
             if let ChangeRequest::Drain { broker } = queued.request {
                 drained.insert(broker);
@@ -150,7 +150,7 @@ pub fn basis_holds(
 
     // A change that somebody has paused has moved some partitions already.
     let has_expected_replicas = plan.replica_changes().all(|change| {
-        topology
+        metadata
             .partitions
             .get(&change.partition)
             .is_none_or(|partition| {
@@ -158,12 +158,12 @@ pub fn basis_holds(
                     || has_same_brokers(&partition.replicas, &change.to)
             })
     });
-    has_expected_replicas && missed_partitions(plan, topology).is_empty()
+    has_expected_replicas && missed_partitions(plan, metadata).is_empty()
 }
 
 /// Returns the partitions that a new replication factor would not reach, for example because the
 /// topic has got more partitions since the plan was made, or was deleted and created again.
-pub fn missed_partitions(plan: &ChangePlan, topology: &Topology) -> Vec<PartitionId> {
+pub fn missed_partitions(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<PartitionId> {
     let ChangeRequest::Replicas { topic, count, .. } = &plan.request else {
         return Vec::new();
     };
@@ -171,12 +171,12 @@ pub fn missed_partitions(plan: &ChangePlan, topology: &Topology) -> Vec<Partitio
         .replica_changes()
         .map(|change| change.partition)
         .collect();
-    let mut topics = topology.topics.iter();
+    let mut topics = metadata.topics.iter();
     let Some((topic, _)) = topics.find(|(_, known)| known.name == topic.text()) else {
         return Vec::new();
     };
 
-    topology
+    metadata
         .partitions_of(*topic)
         .filter(|(id, partition)| {
             !planned.contains(id)

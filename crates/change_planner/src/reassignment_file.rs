@@ -8,7 +8,7 @@ use super::moved_partitions;
 use tanist_model::basics::ids::{BrokerId, IdError};
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::plan::ChangePlan;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// Lets Kafka choose the log directory.
 const ANY_DIRECTORY: &str = "any";
@@ -100,7 +100,7 @@ pub fn read_reassignment(
 }
 
 /// Returns the new replicas of a plan. `kafka-reassign-partitions --execute` accepts the file.
-pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
+pub fn write_reassignment(plan: &ChangePlan, names: &ClusterMetadata) -> String {
     let replicas: BTreeMap<_, _> = moved_partitions(plan)
         .map(|change| (change.partition, &change.to))
         .collect();

@@ -14,7 +14,7 @@ use tanist_model::change::recovery::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::observation::CopyAnswer;
-use tanist_model::kafka::topology::{BrokerState, NamedPartitions, Partition};
+use tanist_model::kafka::metadata::{BrokerState, NamedPartitions, Partition};
 use tanist_observe::readings::Readings;
 
 /// A step makes eight requests in a row, which must all fit into the time limit of its intent.
@@ -74,8 +74,8 @@ impl Planner<'_> {
         &self,
         scope: &RecoveryScope,
     ) -> Result<Vec<(PartitionId, &Partition)>, ChangeRefusal> {
-        let topology = self.cluster.topology;
-        let all = topology
+        let metadata = self.cluster.metadata;
+        let all = metadata
             .partitions
             .iter()
             .map(|(id, partition)| (*id, partition));
@@ -90,7 +90,7 @@ impl Planner<'_> {
             }
             RecoveryScope::Topic(name) => {
                 let (topic, _) = self.cluster.topic(name)?;
-                Ok(topology.partitions_of(topic).collect())
+                Ok(metadata.partitions_of(topic).collect())
             }
             RecoveryScope::Partition {
                 topic: name,
@@ -101,7 +101,7 @@ impl Planner<'_> {
                     topic,
                     number: *number,
                 };
-                match topology.partitions.get(&id) {
+                match metadata.partitions.get(&id) {
                     Some(partition) => Ok(vec![(id, partition)]),
                     None => Err(ChangeRefusal::UnknownPartition {
                         topic: name.clone(),
@@ -173,7 +173,7 @@ impl Planner<'_> {
             return Err(RecoveryObstacle::FencedButRunning(broker));
         }
 
-        let registration = self.cluster.topology.brokers.get(&broker);
+        let registration = self.cluster.metadata.brokers.get(&broker);
         let why = match registration.map(|known| known.state) {
             Some(BrokerState::Active) => match self.current_answer(id, partition, broker) {
                 Some(CopyAnswer::Described(copy)) => return Ok(Replica::Known(copy)),
@@ -236,7 +236,7 @@ impl Planner<'_> {
             return Loss::AtLeast(lacking);
         }
 
-        let min_isr = partition.min_isr(self.cluster.topology.topics.get(&id.topic));
+        let min_isr = partition.min_isr(self.cluster.metadata.topics.get(&id.topic));
         let (Some(watermark), Some(min_isr)) = (readings.last_high_watermark(id), min_isr) else {
             return Loss::Unknown;
         };
@@ -282,20 +282,20 @@ pub fn recovery_stop(
     steps_done: usize,
     readings: &Readings,
 ) -> Option<ChangeRefusal> {
-    let topology = readings.topology()?;
+    let metadata = readings.metadata()?;
     let mut has_changed = false;
     let mut partitions = NamedPartitions::new();
     let mut leaders = BTreeSet::new();
 
     let unconfirmed = plan.steps.iter().skip(steps_done.saturating_sub(1));
     for recovery in unconfirmed.flat_map(ChangeStep::recoveries) {
-        match recovery.progress(topology) {
+        match recovery.progress(metadata) {
             RecoveryProgress::Done => {}
             RecoveryProgress::AwaitsElection => has_changed |= has_new_answer(recovery, readings),
             RecoveryProgress::Changed => has_changed = true,
             RecoveryProgress::OtherLeader(leader) => {
                 let PartitionId { topic, number } = recovery.partition;
-                let known = topology.topics.get(&topic);
+                let known = metadata.topics.get(&topic);
                 let name = known.map_or_else(|| topic.to_string(), |known| known.name.clone());
                 partitions.entry(name).or_default().insert(number);
                 leaders.insert(leader);

@@ -11,7 +11,7 @@ use tanist_model::basics::input::TopicName;
 use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest};
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 
 impl Planner<'_> {
     pub(super) fn set_replication_factor(
@@ -137,7 +137,7 @@ impl Planner<'_> {
     }
 
     fn replicas_on(&self, broker: BrokerId) -> u32 {
-        let Some(known) = &self.cluster.readings.topology else {
+        let Some(known) = &self.cluster.readings.metadata else {
             return 0;
         };
         known.loads.get(&broker).map_or(0, |load| load.replicas)
@@ -166,10 +166,10 @@ impl Planner<'_> {
 
     /// Refuses if a partition of this broker has no leader. It must be recovered before a drain.
     pub(super) fn check_leaders_for_drain(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
-        let topology = self.cluster.topology;
+        let metadata = self.cluster.metadata;
         let mut offline = Vec::new();
         let mut awaited: BTreeSet<BrokerId> = BTreeSet::new();
-        for (id, partition) in &topology.partitions {
+        for (id, partition) in &metadata.partitions {
             if partition.leader.is_none() && partition.replicas.contains(&broker) {
                 offline.push(*id);
                 awaited.extend(partition.complete_copies());
@@ -179,7 +179,7 @@ impl Planner<'_> {
             return Ok(());
         }
 
-        awaited.retain(|copy| !topology.is_active(*copy));
+        awaited.retain(|copy| !metadata.is_active(*copy));
         Err(ChangeRefusal::NoLeaderToCopyFrom {
             broker,
             partitions: self.named(offline),
@@ -189,7 +189,7 @@ impl Planner<'_> {
 
     /// Returns the request with which a drain leaves enough brokers for a topic.
     fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
-        let found = self.cluster.topology.topics.get(&topic)?;
+        let found = self.cluster.metadata.topics.get(&topic)?;
         if count < min_isr(found) {
             return None;
         }
@@ -270,7 +270,7 @@ impl Planner<'_> {
                     topic: id,
                     number: *number,
                 };
-                let Some(current) = self.cluster.topology.partitions.get(&partition) else {
+                let Some(current) = self.cluster.metadata.partitions.get(&partition) else {
                     return Err(ChangeRefusal::UnknownPartition {
                         topic: topic.clone(),
                         number: *number,

@@ -13,7 +13,7 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{NamedPartitions, Partition, Topic};
+use tanist_model::kafka::metadata::{NamedPartitions, Partition, Topic};
 use tanist_model::settings::broker::{
     BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting,
 };
@@ -154,7 +154,7 @@ impl Planner<'_> {
         }];
         if broker.is_none() {
             // A broker's own value would hide the new one.
-            for id in self.cluster.topology.brokers.keys() {
+            for id in self.cluster.metadata.brokers.keys() {
                 let owner = SettingOwner::Broker(*id);
                 if let Some(value) = self.own_value(owner, name).flatten() {
                     changes.push(SettingChange {
@@ -331,8 +331,8 @@ impl Planner<'_> {
     fn forgotten_copies(&self, change: &SettingChange) -> Option<ChangeWarning> {
         let mut partitions = NamedPartitions::new();
         let mut brokers = BTreeSet::new();
-        for (id, partition) in &self.cluster.topology.partitions {
-            let topic = self.cluster.topology.topics.get(&id.topic)?;
+        for (id, partition) in &self.cluster.metadata.partitions {
+            let topic = self.cluster.metadata.topics.get(&id.topic)?;
             if partition.leader.is_none() && self.counts(change.owner, id.topic) {
                 partitions
                     .entry(topic.name.clone())
@@ -372,7 +372,7 @@ impl Planner<'_> {
         owner: SettingOwner,
     ) -> impl Iterator<Item = (&Partition, Option<&Topic>)> {
         self.cluster
-            .topology
+            .metadata
             .partitions_with_topics()
             .filter(move |(id, ..)| self.counts(owner, id.topic))
             .map(|(_, partition, topic)| (partition, topic))

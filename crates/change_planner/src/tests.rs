@@ -93,7 +93,7 @@ fn large_plan_contains_only_the_most_useful_moves() {
         repairs: None,
     };
 
-    let moves: Vec<ReplicaMove> = cluster.topology().partitions.keys().map(swap).collect();
+    let moves: Vec<ReplicaMove> = cluster.metadata().partitions.keys().map(swap).collect();
     let plan = planner
         .plan_moves(Balance {
             moves,
@@ -104,7 +104,7 @@ fn large_plan_contains_only_the_most_useful_moves() {
     assert_eq!(plan.warnings, [ChangeWarning::MoreMoves { partitions: 2 }]);
 
     // The optimiser can leave moves out. Other requests need all of them.
-    let all = cluster.topology().partitions.keys();
+    let all = cluster.metadata().partitions.keys();
     let all = all.map(|partition| ReplicaChange {
         partition: *partition,
         from: old.clone(),
@@ -1140,7 +1140,7 @@ fn reassignment_file_is_read_and_written() {
     "#]].assert_eq(&show(plan.clone()));
 
     expect![[r#"{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[4,2]}]}"#]]
-        .assert_eq(&write_reassignment(&plan.unwrap(), cluster.topology()));
+        .assert_eq(&write_reassignment(&plan.unwrap(), cluster.metadata()));
     let error = |text: &str| read_reassignment(text).unwrap_err().to_string();
     let errors = [
         error("{}"),
@@ -1186,7 +1186,7 @@ fn added_partitions_are_done_only_when_metadata_shows_them() {
         count: PartitionCount::By(1),
     };
     let plan = cluster.plan(&request).unwrap();
-    let next = |cluster: &Cluster| next_step(&plan, 1, cluster.topology(), &[].into());
+    let next = |cluster: &Cluster| next_step(&plan, 1, cluster.metadata(), &[].into());
     assert_eq!(next(&cluster), NextStep::Copying { partitions_left: 1 });
 
     cluster.finish(&plan.steps[0]);
@@ -1198,7 +1198,7 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
     let mut cluster = Cluster::parse(SMALL);
     let plan = cluster.plan(&replicas(3)).unwrap();
     let next = |cluster: &Cluster, steps_done| {
-        next_step(&plan, steps_done, cluster.topology(), &[].into())
+        next_step(&plan, steps_done, cluster.metadata(), &[].into())
     };
     assert!(matches!(
         next(&cluster, 0),
@@ -1326,9 +1326,9 @@ fn more_partitions_warn_of_streams_applications() {
     let warnings = |changelog: &str, groups: &[(&str, &str)]| {
         let mut cluster =
             Cluster::parse(&format!("{SMALL}{changelog} led b1 of 1 isr 1 internal\n"));
-        let mut topology = cluster.topology().clone();
-        topology.topics.values_mut().last().unwrap().name = "app-v2-sums-changelog".to_owned();
-        cluster.set_topology(topology);
+        let mut metadata = cluster.metadata().clone();
+        metadata.topics.values_mut().last().unwrap().name = "app-v2-sums-changelog".to_owned();
+        cluster.set_metadata(metadata);
         for (group, input) in groups {
             Arc::make_mut(&mut cluster.work.topics_by_group)
                 .insert((*group).to_owned(), [(*input).to_owned()].into());

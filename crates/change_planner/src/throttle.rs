@@ -9,8 +9,8 @@ use tanist_model::audit::change::Change;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, SettingChange, SettingOwner};
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::throttle::THROTTLE_RATES;
-use tanist_model::kafka::topology::Topology;
 use tanist_observe::readings::Readings;
 
 /// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one
@@ -46,11 +46,11 @@ impl ThrottleWatch {
     pub fn new(
         now: Timestamp,
         plan: &ChangePlan,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         unstable: &BTreeSet<BrokerId>,
     ) -> Self {
         Self {
-            fewest_behind: partitions_behind(plan, topology, unstable),
+            fewest_behind: partitions_behind(plan, metadata, unstable),
             is_worse: false,
             since: now,
             is_stopped: false,
@@ -63,12 +63,12 @@ impl ThrottleWatch {
         &mut self,
         now: Timestamp,
         plan: &ChangePlan,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         unstable: &BTreeSet<BrokerId>,
         current: u64,
     ) -> Option<u64> {
         let planned = plan.preview.throttle_bytes_per_s.unwrap_or(current);
-        let behind = partitions_behind(plan, topology, unstable);
+        let behind = partitions_behind(plan, metadata, unstable);
         self.fewest_behind = self.fewest_behind.min(behind);
         let is_worse = behind > self.fewest_behind;
         if is_worse != self.is_worse {
@@ -105,11 +105,11 @@ impl ThrottleWatch {
 /// plan adds or removes do not count.
 fn partitions_behind(
     plan: &ChangePlan,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     unstable: &BTreeSet<BrokerId>,
 ) -> usize {
     let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> = BTreeMap::new();
-    for (id, partition) in &topology.partitions {
+    for (id, partition) in &metadata.partitions {
         if partition.isr.len() >= partition.replicas.len() || partition.leader.is_none() {
             continue;
         }
@@ -119,7 +119,7 @@ fn partitions_behind(
             .iter()
             .copied()
             .filter(|broker| !partition.isr.contains(broker))
-            .filter(|broker| !unstable.contains(broker) && topology.is_active(*broker))
+            .filter(|broker| !unstable.contains(broker) && metadata.is_active(*broker))
             .collect();
         behind.insert(*id, missing);
     }
@@ -211,8 +211,8 @@ mod tests {
 
     const CLUSTER: &str = "broker b1\nbroker b2\nbroker b3 fenced\np0 led b1 of 1,2 isr 1\n";
 
-    fn topology(partitions: &str) -> Topology {
-        (*parse(&format!("{CLUSTER}{partitions}")).0.topology).clone()
+    fn metadata(partitions: &str) -> ClusterMetadata {
+        (*parse(&format!("{CLUSTER}{partitions}")).0.metadata).clone()
     }
 
     fn plan() -> ChangePlan {
@@ -244,13 +244,13 @@ mod tests {
     fn rates(states: &[&str]) -> Vec<(u64, u64)> {
         let plan = plan();
         let at = |second: u64| Timestamp(0).plus(Duration::from_secs(second));
-        let mut watch = ThrottleWatch::new(at(0), &plan, &topology(states[0]), &BTreeSet::new());
+        let mut watch = ThrottleWatch::new(at(0), &plan, &metadata(states[0]), &BTreeSet::new());
         let mut current = 800;
         let mut changes = vec![(0, 800)];
         for (begin, state) in (0..).step_by(400).zip(states) {
-            let topology = topology(state);
+            let metadata = metadata(state);
             for second in begin..begin + 400 {
-                let rate = watch.next_rate(at(second), &plan, &topology, &BTreeSet::new(), current);
+                let rate = watch.next_rate(at(second), &plan, &metadata, &BTreeSet::new(), current);
                 current = rate.unwrap_or(current);
                 if changes
                     .last()
@@ -300,7 +300,7 @@ mod tests {
             ..plan()
         };
 
-        let behind = |moved| partitions_behind(&plan(moved), &topology(""), &BTreeSet::new());
+        let behind = |moved| partitions_behind(&plan(moved), &metadata(""), &BTreeSet::new());
         assert_eq!(behind(moved.clone()), 1);
         assert_eq!(
             behind(ReplicaChange {

@@ -98,7 +98,7 @@ impl Planner<'_> {
         let groups = &self.cluster.work.topics_by_group;
         let mut applications = BTreeSet::new();
         let mut without_group = BTreeSet::new();
-        for (id, topic) in &self.cluster.topology.topics {
+        for (id, topic) in &self.cluster.metadata.topics {
             let name = topic.name.as_str();
             if name == input || Application::of_topic(name) != Some(Application::Streams) {
                 continue;
@@ -145,7 +145,7 @@ impl Planner<'_> {
             });
         }
 
-        for existing in self.cluster.topology.topics.values() {
+        for existing in self.cluster.metadata.topics.values() {
             if metric_name(&existing.name) == metric_name(topic.text()) {
                 return Err(ChangeRefusal::TopicNameCollides {
                     topic: topic.clone(),

@@ -13,13 +13,13 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 
 /// Returns the brokers that were drained and not returned. A broker that has replicas again counts
 /// as returned.
 pub(super) fn drained_brokers(
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> BTreeSet<BrokerId> {
     let drained: BTreeSet<BrokerId> = drains(past.iter().map(|(id, plan)| (*id, plan)))
         .into_keys()
@@ -28,7 +28,7 @@ pub(super) fn drained_brokers(
         return drained;
     }
 
-    let in_use: BTreeSet<BrokerId> = topology
+    let in_use: BTreeSet<BrokerId> = metadata
         .partitions
         .values()
         .flat_map(|partition| partition.replicas.iter().copied())
@@ -127,7 +127,7 @@ impl Planner<'_> {
         let mut waiting = Vec::new();
         let mut possible = Vec::new();
         for id in lost.iter() {
-            let Some(partition) = self.cluster.topology.partitions.get(&id) else {
+            let Some(partition) = self.cluster.metadata.partitions.get(&id) else {
                 continue;
             };
             if partition.replicas.contains(&broker) {
@@ -222,10 +222,10 @@ impl Planner<'_> {
 
     /// Returns `None` if the topic or broker does not exist.
     fn owner_name(&self, owner: SettingOwner) -> Option<String> {
-        let topology = self.cluster.topology;
+        let metadata = self.cluster.metadata;
         match owner {
-            SettingOwner::Topic(topic) => Some(topology.topics.get(&topic)?.name.clone()),
-            SettingOwner::Broker(broker) => topology
+            SettingOwner::Topic(topic) => Some(metadata.topics.get(&topic)?.name.clone()),
+            SettingOwner::Broker(broker) => metadata
                 .brokers
                 .contains_key(&broker)
                 .then(|| broker.to_string()),
@@ -242,7 +242,7 @@ impl Planner<'_> {
         let mut old = Vec::new();
         let mut moved_since = Vec::new();
         for (id, change) in changes {
-            let Some(partition) = self.cluster.topology.partitions.get(&id) else {
+            let Some(partition) = self.cluster.metadata.partitions.get(&id) else {
                 continue;
             };
 

@@ -10,11 +10,11 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::broker_record::Phase;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// Returns each broker as the nodes see it.
 pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
-    let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
+    let mut ids: BTreeSet<BrokerId> = snapshot.metadata.brokers.keys().copied().collect();
     ids.extend(
         snapshot
             .reports
@@ -37,7 +37,7 @@ pub(super) fn fenced_but_running(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
 }
 
 fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
-    let registration = snapshot.topology.brokers.get(&id);
+    let registration = snapshot.metadata.brokers.get(&id);
     let load = snapshot.loads.get(&id).copied().unwrap_or_default();
     let observations = snapshot.reports.iter().filter_map(|(node, received)| {
         let observation = received.report.brokers.get(&id)?;

@@ -20,7 +20,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::Report;
 use tanist_model::failover::snapshot::{ActiveConstraints, IsolationLimits, Snapshot};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::request::OperatorRequest;
 use tanist_observe::assemble::{SnapshotInputs, assemble};
 
@@ -101,14 +101,14 @@ impl StepContext<'_> {
             .chain([self.options.me])
     }
 
-    /// Returns the newest topology that this node has read.
-    pub(super) fn topology(&self) -> Option<&Topology> {
+    /// Returns the newest metadata that this node has read.
+    pub(super) fn metadata(&self) -> Option<&ClusterMetadata> {
         self.observations
             .tracker
             .readings()
-            .topology
+            .metadata
             .as_ref()
-            .map(|known| &*known.topology)
+            .map(|known| &*known.metadata)
     }
 
     /// Combines everything that is known now into the snapshot for a decision.
@@ -132,8 +132,8 @@ impl StepContext<'_> {
             .collect();
 
         let readings = self.observations.tracker.readings();
-        let fresh_log_ends = match &readings.topology {
-            Some(known) => self.observations.fresh_log_ends.answers(&known.topology),
+        let fresh_log_ends = match &readings.metadata {
+            Some(known) => self.observations.fresh_log_ends.answers(&known.metadata),
             None => Default::default(),
         };
         let inputs = SnapshotInputs {
@@ -157,9 +157,9 @@ impl StepContext<'_> {
         // A broker that is also a controller has the same ID in both roles.
         let readings = self.observations.tracker.readings();
         let dispensable = readings
-            .topology()
+            .metadata()
             .into_iter()
-            .flat_map(|topology| topology.brokers.keys().copied())
+            .flat_map(|metadata| metadata.brokers.keys().copied())
             .filter(|broker| readings.keeps_majority_without(ControllerId(broker.0)))
             .collect();
 
@@ -198,14 +198,14 @@ impl StepContext<'_> {
 
     /// Returns what plans must spare. The nodes' votes are added only if the request needs them.
     fn planned_work(&mut self, request: Option<&ChangeRequest>) -> PlannedWork {
-        let mut work = self.state.planned_work(self.log_time, self.topology());
+        let mut work = self.state.planned_work(self.log_time, self.metadata());
         match request {
             Some(request) if request.is_recovery() => {
                 work.fenced_but_running = fenced_but_running(&self.assemble());
             }
             Some(ChangeRequest::Demote { .. }) => {
                 let snapshot = self.assemble();
-                let brokers = snapshot.topology.brokers.keys().copied();
+                let brokers = snapshot.metadata.brokers.keys().copied();
                 work.slow = brokers
                     .filter(|broker| is_slower_than_most(*broker, &snapshot, &self.options.policy))
                     .collect();

@@ -417,8 +417,8 @@ impl Controller {
             Fact::Quorum(_) | Fact::Sample(_) => Changed::RunningPlan,
             Fact::LeaderEpochEnds(reading) => leader.receive_epoch_ends(reading),
             Fact::LateAnswer(_) => Changed::Decision,
-            // The other nodes' votes may have waited for this topology.
-            Fact::Topology(_) if leader.awaits_topology() => Changed::Decision,
+            // The other nodes' votes may have waited for this metadata.
+            Fact::ClusterMetadata(_) if leader.awaits_metadata() => Changed::Decision,
             _ => Changed::Nothing,
         });
 

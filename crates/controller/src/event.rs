@@ -296,7 +296,7 @@ pub enum Effect {
         /// After this time, the step is not sent.
         within: Duration,
     },
-    /// Read the topology from two brokers that are not excluded, and return it as
+    /// Read the metadata from two brokers that are not excluded, and return it as
     /// [`Event::ReadBack`].
     ReadBack {
         operation: OperationId,

@@ -34,7 +34,7 @@ use tanist_model::failover::plan::{
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::lost_records::EpochEndsReading;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use verification::{MissingEffects, missing_effects, outcome_status};
 
 /// How often the leader reads the result back until it is as planned.
@@ -344,7 +344,7 @@ impl PlanExecution {
         // a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a new
         // plan would be based on the same old metadata. But no other plan can run meanwhile
         // (invariant 9), so the shorter timeout applies if another failover is waiting.
-        let missing = self.missing_effects(&result.topologies);
+        let missing = self.missing_effects(&result.metadata_views);
         let shows_result = missing.as_ref().is_some_and(MissingEffects::is_complete);
         let is_verified = result.is_complete() && shows_result;
         let is_confirmed = self
@@ -386,7 +386,7 @@ impl PlanExecution {
                 Some(self.finish_without(&missing))
             }
             Some(missing) if missing.is_complete() => {
-                let by_one_broker = result.topologies.len() < 2;
+                let by_one_broker = result.metadata_views.len() < 2;
                 let stage = if by_one_broker {
                     FailoverStage::VerifiedByOne
                 } else {
@@ -450,7 +450,7 @@ impl PlanExecution {
         // The plan was made before its commit. Since then, an operator may have paused Tanist, or
         // the failed broker may have answered again. So the guard checks the step against a new
         // snapshot (invariant 3). The metadata in that snapshot can be as old as
-        // `topology_age_max`, and may show a replica that has left the ISR. That is acceptable
+        // `metadata_age_max`, and may show a replica that has left the ISR. That is acceptable
         // because the actuator reads the partitions again before it moves their leaders (invariant
         // 7).
         let mut snapshot = context.assemble();
@@ -625,10 +625,12 @@ impl PlanExecution {
             self.loss_count.ask(context.effects);
 
             // The trial begins when this node's metadata shows the new leader.
-            context.effects.push(Effect::Probe(ProbeRequest::Topology {
-                excluded: BTreeSet::new(),
-                attempt: 0,
-            }));
+            context
+                .effects
+                .push(Effect::Probe(ProbeRequest::ClusterMetadata {
+                    excluded: BTreeSet::new(),
+                    attempt: 0,
+                }));
             self.phase = ExecutionPhase::AwaitingTrial(context.now.at);
             return None;
         }
@@ -742,7 +744,7 @@ impl PlanExecution {
     /// Returns whether a new leader of this plan has stopped since. The brokers will then never
     /// show the result.
     fn has_lost_a_leader(&self, context: &StepContext<'_>) -> bool {
-        let Some(topology) = context.topology() else {
+        let Some(metadata) = context.metadata() else {
             return false;
         };
 
@@ -750,7 +752,7 @@ impl PlanExecution {
             .steps
             .iter()
             .flat_map(|step| step.action.moves())
-            .any(|moved| !topology.is_active(moved.new_leader))
+            .any(|moved| !metadata.is_active(moved.new_leader))
     }
 
     /// Asks for the record that lets the next steps be sent. Its commit proves that this node still
@@ -887,7 +889,7 @@ impl PlanExecution {
 
     /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no
     /// broker answered.
-    fn missing_effects(&self, topologies: &[Topology]) -> Option<MissingEffects> {
+    fn missing_effects(&self, metadata_views: &[ClusterMetadata]) -> Option<MissingEffects> {
         let mut sent = Vec::new();
         for outcome in self.unverified() {
             if let Some(step) = find_step(&self.plan, outcome.step) {
@@ -896,9 +898,9 @@ impl PlanExecution {
         }
         sent.sort_by_key(|(step, _)| step.number);
 
-        topologies
+        metadata_views
             .iter()
-            .map(|topology| missing_effects(&sent, topology))
+            .map(|metadata| missing_effects(&sent, metadata))
             .reduce(MissingEffects::merge)
     }
 

@@ -48,7 +48,7 @@ use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::Review;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::lost_records::EpochEndsReading;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
 
@@ -70,7 +70,7 @@ pub(super) struct Leader {
     takeovers: BTreeMap<IncidentId, Takeovers>,
     transient_findings: TransientFindings,
     execution: Option<PlanExecution>,
-    /// When the last plan of this leader ended. An older topology does not show what the plan
+    /// When the last plan of this leader ended. Older metadata does not show what the plan
     /// changed.
     plan_ended_at: Option<Timestamp>,
     /// Intents of earlier leaders whose results are being read back.
@@ -253,10 +253,12 @@ impl Leader {
                 {
                     self.plan_ended_at = Some(context.now.at);
                     let excluded = ended.failed;
-                    context.effects.push(Effect::Probe(ProbeRequest::Topology {
-                        excluded,
-                        attempt: 0,
-                    }));
+                    context
+                        .effects
+                        .push(Effect::Probe(ProbeRequest::ClusterMetadata {
+                            excluded,
+                            attempt: 0,
+                        }));
                 }
             }
             Body::LeadershipTransferred { to, .. } => {
@@ -509,11 +511,11 @@ impl Leader {
         if !result.is_complete() {
             return self.reconcile(context, digest);
         }
-        let answers = result.topologies.iter().cloned().map(Arc::new);
-        let Some(topology) = Topology::merge_answers(answers) else {
+        let answers = result.metadata_views.iter().cloned().map(Arc::new);
+        let Some(metadata) = ClusterMetadata::merge_answers(answers) else {
             return self.reconcile(context, digest);
         };
-        let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
+        let mut outcome = reconciled_outcome(&intent.plan, digest, &metadata);
 
         // A broker that was down already cannot have got the request, and may never return.
         let state = context.state;
@@ -524,14 +526,14 @@ impl Leader {
         for request in &mut outcome.open_requests {
             request
                 .held_by
-                .retain(|broker| !was_down_before(*broker, failed_at, state, &topology));
+                .retain(|broker| !was_down_before(*broker, failed_at, state, &metadata));
         }
 
         self.write_outcome(context, intent.incident, outcome);
     }
 
-    pub(super) fn awaits_topology(&self) -> bool {
-        self.probe_requests.awaits_topology()
+    pub(super) fn awaits_metadata(&self) -> bool {
+        self.probe_requests.awaits_metadata()
     }
 
     /// Records a review, if this leader waits for it.
@@ -790,7 +792,7 @@ impl Leader {
     fn write_trio_facts(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
         let state = context.state;
         let observations = &context.observations;
-        let cluster = &snapshot.topology.cluster;
+        let cluster = &snapshot.metadata.cluster;
         if state.cluster_id.is_none() && !cluster.0.is_empty() {
             self.records.write(
                 IncidentRef::None,
@@ -861,8 +863,13 @@ impl Leader {
 }
 
 /// Returns whether a broker is not active, and its outage began before this time.
-fn was_down_before(broker: BrokerId, time: LogTime, state: &State, topology: &Topology) -> bool {
-    !topology.is_active(broker)
+fn was_down_before(
+    broker: BrokerId,
+    time: LogTime,
+    state: &State,
+    metadata: &ClusterMetadata,
+) -> bool {
+    !metadata.is_active(broker)
         && state
             .outage(broker)
             .is_some_and(|outage| outage.failed_at < time)

@@ -324,9 +324,9 @@ impl Observations {
     /// again.
     pub(super) fn metadata_log_line(&mut self, now: Timestamp) -> Option<String> {
         let readings = self.tracker.readings();
-        let topology = readings.topology.as_ref();
-        if topology
-            .is_some_and(|topology| now.since(topology.confirmed_at) < MISSING_METADATA_AFTER)
+        let metadata = readings.metadata.as_ref();
+        if metadata
+            .is_some_and(|metadata| now.since(metadata.confirmed_at) < MISSING_METADATA_AFTER)
         {
             let was_missing = std::mem::take(&mut self.missing_metadata_logged);
             return was_missing.then(|| "the cluster's metadata is available again".to_owned());

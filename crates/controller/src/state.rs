@@ -48,7 +48,7 @@ use tanist_model::failover::outcome::{NotSentReason, Outcome, StepStatus};
 use tanist_model::failover::plan::{Origin, PlanDigest};
 use tanist_model::failover::review::{CheckedPlan, Review};
 use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::changeable::ChangedSettings;
 use tanist_model::settings::mode::Mode;
@@ -331,9 +331,12 @@ impl State {
 
     /// Returns for each broker the partitions that had a replica on it before an outage, and
     /// have lost it.
-    pub(super) fn lost_replicas(&self, topology: &Topology) -> BTreeMap<BrokerId, PartitionSet> {
+    pub(super) fn lost_replicas(
+        &self,
+        metadata: &ClusterMetadata,
+    ) -> BTreeMap<BrokerId, PartitionSet> {
         lost_replicas_by_broker(
-            topology,
+            metadata,
             self.original_orders
                 .iter()
                 .map(|(id, order)| (id, order.replicas.as_slice())),
@@ -342,12 +345,12 @@ impl State {
 
     /// Returns whether a broker has lost a replica during an outage, or is still copying it
     /// again.
-    pub(super) fn lacks_replicas(&self, broker: BrokerId, topology: &Topology) -> bool {
+    pub(super) fn lacks_replicas(&self, broker: BrokerId, metadata: &ClusterMetadata) -> bool {
         self.original_orders
             .iter()
             .filter(|(_, order)| order.replicas.contains(&broker))
             .any(|(id, order)| {
-                topology.partitions.get(id).is_some_and(|now| {
+                metadata.partitions.get(id).is_some_and(|now| {
                     !now.isr.contains(&broker)
                         && now
                             .replicas
@@ -628,7 +631,7 @@ impl State {
                     plan: plan.clone(),
                     known_partitions: decision
                         .snapshot
-                        .topology
+                        .metadata
                         .partitions
                         .keys()
                         .copied()

@@ -85,7 +85,7 @@ impl OutageAccounts {
     /// Notes what the cluster looks like now. Must be called in each decision round.
     pub(super) fn look(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
         // A new leader can have metadata from before a failover that has long ended the outage.
-        if self.newest.is_none() && snapshot.missing.contains(&MissingData::Topology) {
+        if self.newest.is_none() && snapshot.missing.contains(&MissingData::ClusterMetadata) {
             return;
         }
 

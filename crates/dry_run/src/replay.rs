@@ -79,7 +79,7 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
             .ok_or(ReplayRefusal::SettingsUnknown(entry.index))?;
         let tried = with_settings(policy.clone(), &question.set)?;
         decisions.push(replayed(entry, decision, policy, &tried));
-        for (id, topic) in &decision.snapshot.topology.topics {
+        for (id, topic) in &decision.snapshot.metadata.topics {
             topics.insert(*id, topic.name.clone());
         }
         evidence.push((decision.as_ref(), policy));
@@ -324,7 +324,7 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Plan
         Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
         // A person has asked for this step. Only the guard decides again.
         Origin::Isolation { .. } | Origin::Change { .. } => Ok(recorded.clone()),
-        Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
+        Origin::Finding { .. } => Err(NoPlan::MetadataUnknown),
     };
 
     match planned {

@@ -31,8 +31,8 @@ use tanist_model::basics::similar::meant_rack;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::outlook::{BrokerFailure, Outlook};
 use tanist_model::failover::snapshot::{BrokerLoad, MissingData};
-use tanist_model::kafka::topology::{
-    BrokerState, OFFSETS_TOPIC, Partition, PartitionWithTopic, TRANSACTIONS_TOPIC, Topology,
+use tanist_model::kafka::metadata::{
+    BrokerState, ClusterMetadata, OFFSETS_TOPIC, Partition, PartitionWithTopic, TRANSACTIONS_TOPIC,
 };
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
@@ -70,7 +70,7 @@ pub fn answer(
 /// A snapshot, with what all forecasts for it share.
 struct DryRun<'a> {
     cluster: &'a ClusterSnapshot,
-    topology: &'a Topology,
+    metadata: &'a ClusterMetadata,
     /// The partitions of which each broker has a replica.
     hosted: BTreeMap<BrokerId, Vec<PartitionId>>,
     basis: ForecastBasis,
@@ -98,26 +98,26 @@ struct Aftermath {
 
 impl<'a> DryRun<'a> {
     fn new(cluster: &'a ClusterSnapshot, fault: BrokerFailure) -> Self {
-        let topology = cluster.snapshot.topology.as_ref();
+        let metadata = cluster.snapshot.metadata.as_ref();
         let missing = &cluster.snapshot.missing;
 
-        let stopped: Vec<PartitionId> = topology
+        let stopped: Vec<PartitionId> = metadata
             .partitions_with_topics()
             .filter(|row| {
-                let outlook = cluster.failures.outlook(topology, *row);
+                let outlook = cluster.failures.outlook(metadata, *row);
                 !outlook.now.accepts_writes()
             })
             .map(|(id, ..)| *id)
             .collect();
         let needed = [
-            (MissingData::Topology, UnknownFact::Metadata),
+            (MissingData::ClusterMetadata, UnknownFact::Metadata),
             (MissingData::MinIsr, UnknownFact::MinIsr),
         ];
 
         let mut basis = ForecastBasis {
             wall_ms: cluster.wall_ms,
             mode: cluster.policy.mode,
-            stopped: topic_counts(topology, &stopped),
+            stopped: topic_counts(metadata, &stopped),
             unknown: needed
                 .into_iter()
                 .filter(|(data, _)| missing.contains(data))
@@ -129,7 +129,7 @@ impl<'a> DryRun<'a> {
             basis.unknown.insert(UnknownFact::Controllers);
         }
 
-        let of_coordinators: Vec<PartitionId> = topology
+        let of_coordinators: Vec<PartitionId> = metadata
             .partitions_with_topics()
             .filter(|(.., topic)| {
                 topic.is_some_and(|topic| {
@@ -141,10 +141,10 @@ impl<'a> DryRun<'a> {
 
         Self {
             cluster,
-            topology,
-            hosted: topology.partitions_by_broker(&BTreeSet::new()),
+            metadata,
+            hosted: metadata.partitions_by_broker(&BTreeSet::new()),
             basis,
-            coordinator_partitions: topic_counts(topology, &of_coordinators),
+            coordinator_partitions: topic_counts(metadata, &of_coordinators),
         }
     }
 
@@ -158,7 +158,7 @@ impl<'a> DryRun<'a> {
         let mut basis = self.basis.clone();
         basis.throttle = throttle_after_election(
             &self.cluster.failures.throttles,
-            self.topology,
+            self.metadata,
             |_, partition, member| {
                 // Any other old leader may recover while it is in the ISR.
                 let has_crashed = fault == BrokerFailure::Crash && partition.leader == Some(member);
@@ -167,7 +167,7 @@ impl<'a> DryRun<'a> {
         );
 
         if rack_fails {
-            let unknown = brokers_without_rack(self.topology).map(UnknownFact::Racks);
+            let unknown = brokers_without_rack(self.metadata).map(UnknownFact::Racks);
             basis.unknown.extend(unknown);
         }
         if let Some(hidden) = &self.cluster.hidden_partitions
@@ -185,12 +185,12 @@ impl<'a> DryRun<'a> {
         fault: BrokerFailure,
         mut progress: impl FnMut(usize, usize),
     ) -> SingleFailuresView {
-        let racks: BTreeSet<_> = racks(self.topology)
+        let racks: BTreeSet<_> = racks(self.metadata)
             .into_values()
             .map(FailureTarget::Rack)
             .collect();
         let mut targets: Vec<_> = self
-            .topology
+            .metadata
             .brokers
             .keys()
             .copied()
@@ -244,7 +244,7 @@ impl<'a> DryRun<'a> {
             ))
         });
 
-        let all = self.topology.brokers.keys().copied().collect();
+        let all = self.metadata.brokers.keys().copied().collect();
         SingleFailuresView {
             fault,
             basis: self.basis_for(fault, &all, true),
@@ -258,7 +258,7 @@ impl<'a> DryRun<'a> {
             .iter()
             .map(|target| self.meant(target))
             .collect();
-        let brokers = brokers_of(&failed, self.topology)?;
+        let brokers = brokers_of(&failed, self.metadata)?;
         let rack_fails = failed.iter().any(FailureTarget::is_rack);
         let hosts_fail = match question.fault {
             BrokerFailure::Hang => true,
@@ -286,14 +286,14 @@ impl<'a> DryRun<'a> {
         of_each_topic.dedup_by_key(|id| id.topic);
         let topics = of_each_topic
             .iter()
-            .filter_map(|id| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone())))
+            .filter_map(|id| Some((id.topic, self.metadata.topics.get(&id.topic)?.name.clone())))
             .collect();
 
         let mut view = WhatIfView {
             fault: failure.fault,
             basis: self.basis_for(failure.fault, &failure.brokers, rack_fails),
-            kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.topology),
-            with_tanist: with_tanist.forecast.by_topic(failed, self.topology),
+            kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.metadata),
+            with_tanist: with_tanist.forecast.by_topic(failed, self.metadata),
             applications: None,
             outage: self.outage(&failure, &failovers, &kafka_alone, &with_tanist),
             isolates_after: self.isolates_after(&failure, &failovers, &with_tanist),
@@ -314,7 +314,7 @@ impl<'a> DryRun<'a> {
     /// Accepts "b" for the rack "eu-west-1b".
     fn meant(&self, target: &FailureTarget) -> FailureTarget {
         let racks = self
-            .topology
+            .metadata
             .brokers
             .values()
             .filter_map(|broker| broker.rack.as_ref());
@@ -331,11 +331,11 @@ impl<'a> DryRun<'a> {
     }
 
     fn present_leader(&self, id: &PartitionId) -> Option<BrokerId> {
-        self.topology.partitions.get(id)?.leader
+        self.metadata.partitions.get(id)?.leader
     }
 
     fn is_down(&self, broker: BrokerId) -> bool {
-        let state = self.topology.brokers.get(&broker).map(|known| known.state);
+        let state = self.metadata.brokers.get(&broker).map(|known| known.state);
         self.cluster.failures.is_down(broker) || state.is_some_and(BrokerState::is_out_of_service)
     }
 
@@ -353,7 +353,7 @@ impl<'a> DryRun<'a> {
             recovers: false,
         };
         for id in affected.iter().copied() {
-            let Some(partition) = self.topology.partitions.get(id) else {
+            let Some(partition) = self.metadata.partitions.get(id) else {
                 continue;
             };
 
@@ -365,7 +365,7 @@ impl<'a> DryRun<'a> {
                 aftermath.leaders.insert(*id, leader);
             }
 
-            let row = (id, partition, self.topology.topics.get(&id.topic));
+            let row = (id, partition, self.metadata.topics.get(&id.topic));
             let consequence = self.consequence(failure, row, leader);
             aftermath.recovers |= match consequence {
                 Some(Consequence::Worse(then) | Consequence::Same(then)) => then.accepts_writes(),
@@ -425,7 +425,7 @@ impl<'a> DryRun<'a> {
             return None;
         }
 
-        let present = self.cluster.failures.outlook(self.topology, row);
+        let present = self.cluster.failures.outlook(self.metadata, row);
         let needs_followers = partition.min_isr(topic).is_some_and(|min_isr| min_isr > 1);
         let then = match (failure.fault, leader.is_some_and(fails)) {
             // Without the controllers, no broker leaves an ISR.
@@ -442,7 +442,7 @@ impl<'a> DryRun<'a> {
             (BrokerFailure::ClientsCutOff | BrokerFailure::FollowersCutOff, _) => return None,
             (BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::DiskStalled, _) => {
                 let failures = &self.cluster.failures;
-                let consequence = failures.consequence(self.topology, row, present, fails);
+                let consequence = failures.consequence(self.metadata, row, present, fails);
                 return Some(failures.under_throttles(consequence, row, leader, fails));
             }
         };
@@ -614,7 +614,7 @@ impl<'a> DryRun<'a> {
         let loads_with_tanist = self.loads_with(&with_tanist.leaders);
 
         let mut forecasts = Vec::new();
-        for (broker, registration) in &self.topology.brokers {
+        for (broker, registration) in &self.metadata.brokers {
             let fate = if self.is_down(*broker) {
                 BrokerFate::IsDownAlready
             } else if failure.brokers.contains(broker) {
@@ -677,7 +677,7 @@ impl<'a> DryRun<'a> {
             .get(id, from)
             .unwrap_or_default();
         let internal = u32::from(
-            self.topology
+            self.metadata
                 .topics
                 .get(&id.topic)
                 .is_some_and(|topic| topic.internal),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 
 /// Answers for the partitions of one plan which members of their ISR cannot copy.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl<'a> CopyCheck<'a> {
         for (follower, stalled) in &snapshot.stalled_followers {
             let leaders = stalled
                 .iter()
-                .map(|id| snapshot.topology.partitions.get(&id)?.leader)
+                .map(|id| snapshot.metadata.partitions.get(&id)?.leader)
                 .filter(|leader| leader.is_none_or(|leader| !failed.contains(&leader)));
             waiting_leaders.insert(*follower, leaders.collect());
         }

@@ -22,7 +22,7 @@ use tanist_model::failover::finding::{CatchUpResult, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::failover::snapshot::{BrokerLoad, Snapshot};
-use tanist_model::kafka::topology::{BrokerState, Partition, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition};
 
 /// What a snapshot says about one broker. The rules read nothing else.
 struct BrokerEvidence {
@@ -37,7 +37,7 @@ struct BrokerEvidence {
     broker_state: BrokerState,
     /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
     /// Also `true` once [`INCONCLUSIVE_AFTER`] has passed.
-    is_topology_recent: bool,
+    is_metadata_recent: bool,
     /// Whether it was in no ISR that it could have given up.
     was_catching_up: bool,
     /// Whether a majority has seen it fail before Kafka fenced it.
@@ -159,7 +159,7 @@ fn is_shut_down(evidence: &BrokerEvidence) -> bool {
 
     evidence.confirmed_refused()
         && has_left
-        && evidence.is_topology_recent
+        && evidence.is_metadata_recent
         && !evidence.has_started()
 }
 
@@ -239,7 +239,7 @@ impl BrokerEvidence {
     /// needless plan skips the partitions that have moved, because the actuator reads them again.
     fn confirmed_unreachable(&self) -> bool {
         self.votes.confirmed_unreachable()
-            && (!self.votes.mostly_refused() || self.is_topology_recent)
+            && (!self.votes.mostly_refused() || self.is_metadata_recent)
     }
 
     /// Whether the broker was fenced, or lagged at any time since it became unreachable.
@@ -315,13 +315,13 @@ pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
 /// Returns the partitions whose ISR is only this leader, although other replicas run.
 pub fn led_alone(
     leader: BrokerId,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> impl Iterator<Item = (&PartitionId, &Partition)> {
-    topology.partitions.iter().filter(move |(_, partition)| {
+    metadata.partitions.iter().filter(move |(_, partition)| {
         let running = partition
             .replicas
             .iter()
-            .filter(|replica| topology.is_active(**replica));
+            .filter(|replica| metadata.is_active(**replica));
         partition.leader == Some(leader) && partition.isr.len() == 1 && running.count() > 1
     })
 }
@@ -455,12 +455,12 @@ fn classify(
 fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerEvidence {
     let votes = votes::count_votes(broker, snapshot, policy);
     // Equal ages are enough: the metadata is requested as soon as the second connection is refused.
-    let is_topology_recent = snapshot.topology_age <= votes.unreachable_for
+    let is_metadata_recent = snapshot.metadata_age <= votes.unreachable_for
         || votes.unreachable_for >= INCONCLUSIVE_AFTER;
     let catch_up = votes::catch_up(broker, snapshot, policy);
 
     BrokerEvidence {
-        is_topology_recent,
+        is_metadata_recent,
         is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
         catch_up,
         stalled_for: votes::broker_observations(broker, snapshot, policy)
@@ -470,7 +470,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
         client_traffic: votes::client_traffic(broker, snapshot, policy),
         load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
         broker_state: snapshot
-            .topology
+            .metadata
             .brokers
             .get(&broker)
             .map_or(BrokerState::Unknown, |known| known.state),

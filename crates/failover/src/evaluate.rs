@@ -17,7 +17,7 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Plan, PlanDigest};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 /// A finding, and what the planner and the guard make of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -316,9 +316,9 @@ pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
             BTreeSet::new()
         }
         PlanningResult::NoPlan(_) | PlanningResult::Plan(_) => {
-            let mut partitions = partitions_of(&evaluated.depends_on, &snapshot.topology);
+            let mut partitions = partitions_of(&evaluated.depends_on, &snapshot.metadata);
             partitions.extend(left_to_kafka(snapshot, evaluated));
-            partitions.retain(|id| !snapshot.topology_scope.postpones(id));
+            partitions.retain(|id| !snapshot.metadata_scope.postpones(id));
             partitions
         }
     };
@@ -339,12 +339,12 @@ fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<Parti
     };
 
     // After a failover by Tanist, only a fence can have moved further partitions.
-    let has_tanist_moved_all = !outage.moved_away.is_empty() && snapshot.topology.is_active(broker);
+    let has_tanist_moved_all = !outage.moved_away.is_empty() && snapshot.metadata.is_active(broker);
     if !is_over || is_follower || has_tanist_moved_all {
         return Vec::new();
     }
 
-    let all = snapshot.topology.partitions.iter();
+    let all = snapshot.metadata.partitions.iter();
     let hosted = all.filter(|(_, partition)| partition.replicas.contains(&broker));
     hosted.map(|(id, _)| *id).collect()
 }
@@ -354,7 +354,7 @@ fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<Parti
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
     let mut needed: BTreeSet<PartitionId> = plan.partitions_in_undo().collect();
     if let Some(broker) = plan.isolated_broker() {
-        needed.extend(partitions_of(&[broker].into(), &snapshot.topology));
+        needed.extend(partitions_of(&[broker].into(), &snapshot.metadata));
     }
 
     // The guard asks which leaders wait for a follower.
@@ -388,8 +388,11 @@ pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
 
 /// Returns the partitions that these brokers lead or could lead, and a partition with the highest
 /// replication factor. From this factor, the guard decides whether a broker may be unregistered.
-fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<PartitionId> {
-    let affected = topology.partitions.iter().filter(|(_, partition)| {
+fn partitions_of(
+    brokers: &BTreeSet<BrokerId>,
+    metadata: &ClusterMetadata,
+) -> BTreeSet<PartitionId> {
+    let affected = metadata.partitions.iter().filter(|(_, partition)| {
         partition
             .leader
             .iter()
@@ -397,7 +400,7 @@ fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<
             .chain(&partition.elr)
             .any(|broker| brokers.contains(broker))
     });
-    let widest = topology
+    let widest = metadata
         .partitions
         .iter()
         .max_by_key(|(id, partition)| (partition.replicas.len(), **id));
@@ -406,9 +409,9 @@ fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<
 }
 
 fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> Snapshot {
-    let whole = &snapshot.topology;
+    let whole = &snapshot.metadata;
     let topics: BTreeSet<_> = partitions.iter().map(|id| id.topic).collect();
-    let topology = Topology {
+    let metadata = ClusterMetadata {
         cluster: whole.cluster.clone(),
         brokers: whole.brokers.clone(),
         topics: topics
@@ -432,7 +435,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
     }
 
     Snapshot {
-        topology: Arc::new(topology),
+        metadata: Arc::new(metadata),
         log_ends: snapshot.log_ends.for_partitions(&partitions),
         fresh_log_ends: snapshot.fresh_log_ends.for_partitions(&partitions),
         gaps: snapshot.gaps.for_partitions(&partitions),
@@ -449,9 +452,9 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         controller: snapshot.controller,
         reports: snapshot.reports.clone(),
         voters: snapshot.voters.clone(),
-        topology_age: snapshot.topology_age,
-        topology_sources: snapshot.topology_sources.clone(),
-        topology_scope: snapshot.topology_scope.clone(),
+        metadata_age: snapshot.metadata_age,
+        metadata_sources: snapshot.metadata_sources.clone(),
+        metadata_scope: snapshot.metadata_scope.clone(),
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
         just_unfenced: snapshot.just_unfenced.clone(),

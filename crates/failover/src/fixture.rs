@@ -41,15 +41,15 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag,
-    MetadataLagState, OffsetsReading, ProbeError, ProbeKind, Reachability, ReadScope, Report,
-    TopologyReading,
+    MetadataLagState, MetadataReading, OffsetsReading, ProbeError, ProbeKind, Reachability,
+    ReadScope, Report,
 };
 use tanist_model::failover::snapshot::{
     ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot, broker_loads,
 };
 use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// Three brokers in three racks and six partitions that b1 leads. Everything is healthy.
 pub const PLAIN: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n\
@@ -86,9 +86,9 @@ pub fn crashed(extra: &str) -> String {
     )
 }
 
-pub fn topology_reading(text: &str, sent_at: Timestamp) -> TopologyReading {
-    TopologyReading {
-        topology: parse(text).0.topology,
+pub fn metadata_reading(text: &str, sent_at: Timestamp) -> MetadataReading {
+    MetadataReading {
+        metadata: parse(text).0.metadata,
         sources: BTreeSet::new(),
         sent_at,
         scope: ReadScope::Cluster,
@@ -157,9 +157,9 @@ pub fn parse(text: &str) -> (Snapshot, Policy) {
     for pass in [0, 1] {
         for line in lines.iter().filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let topology = words[0] == "broker"
+            let metadata = words[0] == "broker"
                 || words[0].starts_with('p') && words[0] != "policy" && words[0] != "paused";
-            if topology == (pass == 0) {
+            if metadata == (pass == 0) {
                 builder
                     .line(&words)
                     .unwrap_or_else(|| panic!("unreadable line: {line}"));
@@ -176,7 +176,7 @@ pub fn parse(text: &str) -> (Snapshot, Policy) {
 
 struct SnapshotBuilder {
     snapshot: Snapshot,
-    topology: Topology,
+    metadata: ClusterMetadata,
     policy: Policy,
     ends: BTreeMap<PartitionId, BTreeMap<BrokerId, LogEnd>>,
     grows: BTreeMap<PartitionId, (u64, u64)>,
@@ -192,10 +192,10 @@ impl SnapshotBuilder {
             controller: Some(ControllerId(9)),
             reports: BTreeMap::new(),
             voters,
-            topology: Arc::new(Topology::default()),
-            topology_age: Duration::ZERO,
-            topology_sources: [].into(),
-            topology_scope: ReadScope::Cluster,
+            metadata: Arc::new(ClusterMetadata::default()),
+            metadata_age: Duration::ZERO,
+            metadata_sources: [].into(),
+            metadata_scope: ReadScope::Cluster,
             loads: BTreeMap::new(),
             log_ends: PerReplica::default(),
             fresh_log_ends: PerReplica::default(),
@@ -228,7 +228,7 @@ impl SnapshotBuilder {
         let bytes_in = BTreeMap::new();
         Self {
             snapshot,
-            topology: Topology::default(),
+            metadata: ClusterMetadata::default(),
             policy,
             ends,
             grows,
@@ -239,7 +239,7 @@ impl SnapshotBuilder {
     fn add_defaults(&mut self) {
         for node in self.snapshot.voters.clone() {
             let brokers = self
-                .topology
+                .metadata
                 .brokers
                 .keys()
                 .map(|broker| (*broker, healthy_observation()))
@@ -261,7 +261,7 @@ impl SnapshotBuilder {
             );
         }
 
-        for (id, partition) in &self.topology.partitions {
+        for (id, partition) in &self.metadata.partitions {
             let end = LogEnd {
                 offset: Offset(1000),
                 leader_epoch: Some(partition.leader_epoch),
@@ -280,14 +280,14 @@ impl SnapshotBuilder {
             ends.into_iter().map(move |(broker, end)| (id, broker, end))
         };
         self.snapshot.log_ends = self.ends.into_iter().flat_map(replicas).collect();
-        self.snapshot.loads = broker_loads(&self.topology);
+        self.snapshot.loads = broker_loads(&self.metadata);
         for (broker, load) in &mut self.snapshot.loads {
             load.bytes_in_per_sec = self.bytes_in.get(broker).copied();
         }
 
         let per_replica = |select: fn(&(u64, u64)) -> u64| -> PerReplica<u64> {
             let replica_rates = |(id, grows): (&PartitionId, &(u64, u64))| {
-                let replicas = self.topology.partitions[id].replicas.iter();
+                let replicas = self.metadata.partitions[id].replicas.iter();
                 replicas
                     .map(move |broker| (*id, *broker, select(grows)))
                     .collect::<Vec<_>>()
@@ -297,7 +297,7 @@ impl SnapshotBuilder {
 
         self.snapshot.records_in_per_sec = per_replica(|grows| grows.0);
         self.snapshot.bytes_in_per_sec = per_replica(|grows| grows.1);
-        self.snapshot.topology = Arc::new(self.topology);
+        self.snapshot.metadata = Arc::new(self.metadata);
         (self.snapshot, self.policy)
     }
 
@@ -371,15 +371,15 @@ impl SnapshotBuilder {
                 .remove(&node.parse().ok()?)
                 .map(|_| ()),
             ["single-source"] => {
-                self.snapshot.topology_sources = [BrokerId(2)].into();
+                self.snapshot.metadata_sources = [BrokerId(2)].into();
                 Some(())
             }
             ["only-brokers-read"] => {
-                self.snapshot.topology_scope = ReadScope::Brokers([].into());
+                self.snapshot.metadata_scope = ReadScope::Brokers([].into());
                 Some(())
             }
-            ["topology-age", age] => {
-                self.snapshot.topology_age = span(age);
+            ["metadata-age", age] => {
+                self.snapshot.metadata_age = span(age);
                 Some(())
             }
             ["missing", "metadata"] => {
@@ -488,7 +488,7 @@ impl SnapshotBuilder {
             }
         }
 
-        self.topology
+        self.metadata
             .brokers
             .insert(name.parse().ok()?, registration);
         Some(())
@@ -534,13 +534,13 @@ impl SnapshotBuilder {
                 number,
             };
             let known_min = self
-                .topology
+                .metadata
                 .topics
                 .get(&id.topic)
                 .and_then(|topic| topic.min_isr);
 
             let min_isr = min_isr.or(known_min).or(Some(1));
-            self.topology.topics.insert(
+            self.metadata.topics.insert(
                 id.topic,
                 Topic {
                     name: format!("t{number_of_topic}"),
@@ -551,8 +551,8 @@ impl SnapshotBuilder {
 
             let partition_state = partition_state
                 .clone()
-                .with_epoch_after(self.topology.partitions.get(&id));
-            self.topology.partitions.insert(id, partition_state);
+                .with_epoch_after(self.metadata.partitions.get(&id));
+            self.metadata.partitions.insert(id, partition_state);
         }
 
         Some(())

@@ -33,7 +33,7 @@ use tanist_model::failover::observation::{ClientTraffic, ReadScope};
 use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{Partition, PartitionSet};
+use tanist_model::kafka::metadata::{Partition, PartitionSet};
 
 /// How many different people must approve what can lose records.
 pub const DATA_LOSS_APPROVERS: u8 = 2;
@@ -281,7 +281,7 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let Snapshot {
         constraints,
         loads,
-        topology,
+        metadata,
         ..
     } = context.snapshot;
     let Some(limits) = &constraints.isolation else {
@@ -291,8 +291,8 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let is_replaced = loads
         .get(&broker)
         .is_none_or(|load| load.partitions_led == 0 && load.shared_isrs == 0);
-    let mut partitions = topology.partitions.values();
-    let mut others = topology.brokers.keys().filter(|other| **other != broker);
+    let mut partitions = metadata.partitions.values();
+    let mut others = metadata.brokers.keys().filter(|other| **other != broker);
 
     is_replaced
         && context.has_stalled_for(broker, limits.after)
@@ -313,7 +313,7 @@ fn shows_any_failure(broker: BrokerId, context: &GuardContext<'_>) -> bool {
         .get(&broker)
         .is_some_and(|load| load.replicas > 0);
     let is_down = has_replicas
-        && (!snapshot.topology.is_active(broker)
+        && (!snapshot.metadata.is_active(broker)
             || context.reachable_votes(broker) < context.votes_needed());
 
     is_down || context.is_lagging(broker) || context.gray_votes(broker, |_| true) > 0
@@ -403,7 +403,7 @@ fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext
 
     let has_rack = context
         .snapshot
-        .topology
+        .metadata
         .brokers
         .get(&broker)
         .is_some_and(|known| known.rack.is_some());
@@ -448,8 +448,8 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
         objections.insert(Objection::ControllerUnreachable);
     }
 
-    let age = snapshot.topology_age;
-    let limit = context.policy.limits.topology_age_max;
+    let age = snapshot.metadata_age;
+    let limit = context.policy.limits.metadata_age_max;
     if age > limit {
         objections.insert(Objection::StaleSnapshot { age, limit });
     }
@@ -458,7 +458,7 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
 /// In a large cluster, a reading covers only some partitions. The others can be a minute old, and
 /// the checks of its age and its sources say nothing about them.
 fn check_partitions_are_read(step: &Step, snapshot: &Snapshot, objections: &mut Objections) {
-    let scope = &snapshot.topology_scope;
+    let scope = &snapshot.metadata_scope;
     let are_read = match &step.action {
         Action::RemoveFromIsr { moves, .. }
         | Action::ReorderAndElect { moves }
@@ -487,7 +487,7 @@ fn check_partitions_are_read(step: &Step, snapshot: &Snapshot, objections: &mut 
 /// age of the reading does not show this, so Tanist reads from two brokers (decision 12). If only
 /// one broker is reachable, waiting for a second would hold every plan.
 fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
-    let sources = &context.snapshot.topology_sources;
+    let sources = &context.snapshot.metadata_sources;
     let Some(&source) = sources.first() else {
         return;
     };
@@ -495,7 +495,7 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
         return;
     }
 
-    let mut brokers = context.snapshot.topology.brokers.keys().copied();
+    let mut brokers = context.snapshot.metadata.brokers.keys().copied();
     let could_ask_another = brokers.any(|broker| {
         broker != source && context.reachable_votes(broker) >= context.votes_needed()
     });
@@ -532,7 +532,7 @@ fn conflicts_with(plan: &Plan, open: &PartitionSet, context: &GuardContext<'_>) 
     plan.steps.iter().any(|step| match &step.action {
         Action::Unregister { broker } => open
             .iter()
-            .filter_map(|id| context.snapshot.topology.partitions.get(&id))
+            .filter_map(|id| context.snapshot.metadata.partitions.get(&id))
             .any(|partition| partition.replicas.contains(broker)),
         Action::Change(ChangeStep::Reassign { partitions }) => partitions
             .iter()
@@ -694,7 +694,7 @@ fn check_client_traffic(
     objections: &mut Objections,
 ) {
     // The nodes watch only the topics of users.
-    let topics = &context.snapshot.topology.topics;
+    let topics = &context.snapshot.metadata.topics;
     let takes_user_partitions = plan
         .steps
         .iter()

@@ -35,7 +35,7 @@ use tanist_model::failover::plan::{
     StepCondition,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, MissingData, Snapshot};
-use tanist_model::kafka::topology::{BrokerState, Partition, PartitionSet};
+use tanist_model::kafka::metadata::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
@@ -52,15 +52,15 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     let moves_partitions = failover
         .as_ref()
         .is_ok_and(|plan| plan.risk <= Risk::Reversible);
-    if !moves_partitions && snapshot.topology_scope.has_only_busy_topics() {
-        return Err(NoPlan::TopologyUnknown);
+    if !moves_partitions && snapshot.metadata_scope.has_only_busy_topics() {
+        return Err(NoPlan::MetadataUnknown);
     }
     if moves_partitions
-        || failover == Err(NoPlan::TopologyUnknown)
+        || failover == Err(NoPlan::MetadataUnknown)
         || !isolate::is_due(finding, snapshot, policy)
     {
         if failover == Err(NoPlan::NothingAffected) && snapshot.may_lead_unseen(finding.broker) {
-            return Err(NoPlan::TopologyUnknown);
+            return Err(NoPlan::MetadataUnknown);
         }
         return failover;
     }
@@ -156,9 +156,10 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
         .get(&finding.broker)
         .copied()
         .unwrap_or_default();
-    if snapshot.topology.partitions.is_empty() && snapshot.missing.contains(&MissingData::Topology)
+    if snapshot.metadata.partitions.is_empty()
+        && snapshot.missing.contains(&MissingData::ClusterMetadata)
     {
-        return Err(NoPlan::TopologyUnknown);
+        return Err(NoPlan::MetadataUnknown);
     }
 
     match failover_kind(finding.kind) {
@@ -445,7 +446,7 @@ impl<'a> PlanBuilder<'a> {
         led_by(self.broker(), self.snapshot)
             .flat_map(|(_, partition)| &partition.elr)
             .filter(|member| **member != self.broker())
-            .filter_map(|member| self.snapshot.topology.brokers.get(member))
+            .filter_map(|member| self.snapshot.metadata.brokers.get(member))
             .any(|known| matches!(known.state, BrokerState::Active | BrokerState::Unknown))
     }
 
@@ -486,7 +487,7 @@ impl<'a> PlanBuilder<'a> {
     ) -> Plan {
         let steps = steps.finish();
         let failed = self.failed();
-        let partitions = &self.snapshot.topology.partitions;
+        let partitions = &self.snapshot.metadata.partitions;
 
         // The replicas of a partition that is being reassigned are only temporary, so they must
         // never be restored.
@@ -494,7 +495,7 @@ impl<'a> PlanBuilder<'a> {
             let loses_leader = partition
                 .leader
                 .is_some_and(|leader| failed.contains(&leader))
-                && !self.snapshot.topology_scope.postpones(id)
+                && !self.snapshot.metadata_scope.postpones(id)
                 && !self.keeps_leadership()
                 && self.finding.kind != FindingKind::WritesStuck;
             changed.contains(id) || (loses_leader && !self.is_reassigning(id, partition))
@@ -553,7 +554,7 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
         .flat_map(|target| &target.partition.replicas);
     let unregistered = replicas.find(|broker| {
         snapshot
-            .topology
+            .metadata
             .brokers
             .get(broker)
             .is_none_or(|known| known.state == BrokerState::Unregistered)

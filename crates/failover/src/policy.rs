@@ -71,7 +71,7 @@ pub struct Limits {
     /// Tanist does not act if its metadata about the cluster is older than this: five readings at
     /// the usual interval.
     #[serde(with = "Millis", rename = "topology_age_max_ms")]
-    pub topology_age_max: Duration,
+    pub metadata_age_max: Duration,
     /// A replica cannot become leader if its log end offset was read longer ago than this: two
     /// readings and some delay.
     #[serde(with = "Millis", rename = "log_end_age_max_ms")]
@@ -92,7 +92,7 @@ impl Default for Limits {
             partitions_per_request: 2000,
             partitions_per_batch: 50,
             epochs_per_second: 600,
-            topology_age_max: secs(5),
+            metadata_age_max: secs(5),
             log_end_age_max: secs(12),
             report_age_max: ms(500),
             abstain_at_health_score: 4,

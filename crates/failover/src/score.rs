@@ -27,7 +27,7 @@ use tanist_model::failover::plan::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndsAge, Promotion, Score,
 };
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{BrokerState, Partition, PartitionSet};
+use tanist_model::kafka::metadata::{BrokerState, Partition, PartitionSet};
 
 /// Scores candidates, and counts the partitions that the plan has assigned to each broker so far.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ pub struct LeaderScorer<'a> {
     brokers: BTreeMap<BrokerId, BrokerCandidate>,
     leaders_by_rack: BTreeMap<Rack, u64>,
     even_share: EvenShare,
-    is_topology_stale: bool,
+    is_metadata_stale: bool,
     /// Whether the failed brokers answer, so that their stuck partitions are freshly read.
     remedies_stuck_partitions: bool,
 }
@@ -116,9 +116,9 @@ struct EvenShare {
 impl<'a> LeaderScorer<'a> {
     /// The `failed` brokers are all in one rack.
     pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
-        let topology = snapshot.topology.as_ref();
+        let metadata = snapshot.metadata.as_ref();
         let failed_rack = failed_rack(&failed, snapshot, policy);
-        let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
+        let brokers: BTreeMap<BrokerId, BrokerCandidate> = metadata
             .brokers
             .keys()
             .map(|broker| {
@@ -139,7 +139,7 @@ impl<'a> LeaderScorer<'a> {
             }
         }
 
-        let is_topology_stale = snapshot.topology_age > policy.limits.topology_age_max;
+        let is_metadata_stale = snapshot.metadata_age > policy.limits.metadata_age_max;
         let even_share = even_share(&brokers);
         let remedies_stuck_partitions = failed.iter().all(|broker| {
             votes::gray_failure(*broker, snapshot, policy)
@@ -152,7 +152,7 @@ impl<'a> LeaderScorer<'a> {
             brokers,
             leaders_by_rack,
             even_share,
-            is_topology_stale,
+            is_metadata_stale,
             remedies_stuck_partitions,
         }
     }
@@ -288,7 +288,7 @@ impl<'a> LeaderScorer<'a> {
     }
 
     fn may_be_active(&self, broker: BrokerId) -> bool {
-        let registration = self.snapshot.topology.brokers.get(&broker);
+        let registration = self.snapshot.metadata.brokers.get(&broker);
         registration
             .is_some_and(|known| matches!(known.state, BrokerState::Active | BrokerState::Unknown))
     }
@@ -337,7 +337,7 @@ impl<'a> LeaderScorer<'a> {
             return Some(Ineligible::Reassigning);
         }
 
-        self.is_topology_stale.then_some(Ineligible::StaleMetadata)
+        self.is_metadata_stale.then_some(Ineligible::StaleMetadata)
     }
 
     /// Returns whether the best of the eligible in-sync brokers is a suspected one.
@@ -496,13 +496,13 @@ fn failed_rack<'a>(
     snapshot: &'a Snapshot,
     policy: &Policy,
 ) -> Option<(&'a Rack, FailedRack)> {
-    let brokers = &snapshot.topology.brokers;
+    let brokers = &snapshot.metadata.brokers;
     let rack = brokers.get(failed.first()?)?.rack.as_ref()?;
 
     let has_second_failure = brokers.iter().any(|(broker, known)| {
         known.rack.as_ref() == Some(rack)
             && !failed.contains(broker)
-            && snapshot.topology.is_active(*broker)
+            && snapshot.metadata.is_active(*broker)
             && votes::count_votes(*broker, snapshot, policy).is_unreachable_for_majority()
     });
     if failed.len() > 1 || has_second_failure {
@@ -557,7 +557,7 @@ fn broker_candidate(
     policy: &Policy,
 ) -> BrokerCandidate {
     let rack = snapshot
-        .topology
+        .metadata
         .brokers
         .get(&broker)
         .and_then(|registration| registration.rack.clone());
@@ -634,7 +634,7 @@ fn fails_to_fetch(broker: BrokerId, failed: &BTreeSet<BrokerId>, snapshot: &Snap
 
     // The snapshot in a record has all partitions of the failed leaders, and may lack others.
     let has_failed_leader = |id: PartitionId| {
-        let partition = snapshot.topology.partitions.get(&id);
+        let partition = snapshot.metadata.partitions.get(&id);
         partition
             .and_then(|partition| partition.leader)
             .is_some_and(|leader| failed.contains(&leader))
@@ -677,7 +677,7 @@ fn ineligible_if_reachable(
     policy: &Policy,
 ) -> Option<Ineligible> {
     let state = snapshot
-        .topology
+        .metadata
         .brokers
         .get(&broker)
         .map_or(BrokerState::Unregistered, |registration| registration.state);

@@ -151,7 +151,7 @@ fn fell_silent_together(seen: &BrokerObservation, failed_silent_for: Option<Dura
 }
 
 fn rack_of(broker: BrokerId, snapshot: &Snapshot) -> Option<&Rack> {
-    snapshot.topology.brokers.get(&broker)?.rack.as_ref()
+    snapshot.metadata.brokers.get(&broker)?.rack.as_ref()
 }
 
 #[cfg(test)]

@@ -462,7 +462,7 @@ fn is_one_of_few(
     snapshot: &Snapshot,
     is_slow: impl Fn(BrokerId) -> bool,
 ) -> bool {
-    let brokers = &snapshot.topology.brokers;
+    let brokers = &snapshot.metadata.brokers;
     is_slow(broker) && 2 * brokers.keys().filter(|other| is_slow(**other)).count() <= brokers.len()
 }
 
@@ -527,7 +527,7 @@ pub(super) fn client_traffic(
 /// Leaves out brokers in maintenance.
 pub(super) fn unreachable_brokers(snapshot: &Snapshot, policy: &Policy) -> u32 {
     let unreachable = snapshot
-        .topology
+        .metadata
         .brokers
         .keys()
         .filter(|broker| !snapshot.constraints.maintenance.contains(broker))

@@ -18,7 +18,7 @@ use tanist_kafka_operations::Client;
 use tanist_model::answer::group::{GroupState, ReadingCost, UnwatchedGroup};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_monitor::groups::{
     Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
 };
@@ -57,7 +57,7 @@ struct Link {
 
 /// Converts between the names and the IDs of partitions.
 struct PartitionNames<'a> {
-    topology: &'a Topology,
+    metadata: &'a ClusterMetadata,
     ids: BTreeMap<&'a str, TopicId>,
 }
 
@@ -91,11 +91,11 @@ impl GroupReader {
     /// in the result.
     pub async fn read(
         &mut self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         more: impl Iterator<Item = PartitionId>,
     ) -> GroupsReading {
-        self.connect(topology).await;
-        let names = PartitionNames::of(topology);
+        self.connect(metadata).await;
+        let names = PartitionNames::of(metadata);
         let now = clock::timestamp();
         self.denied
             .retain(|_, at| now.since(*at) < DENIED_RETRY_AFTER);
@@ -128,7 +128,7 @@ impl GroupReader {
         let read = reading
             .groups
             .values()
-            .flat_map(|group| group.partitions(topology));
+            .flat_map(|group| group.partitions(metadata));
         let partitions: BTreeSet<PartitionId> = read.chain(more).collect();
         let mut look_up = async |point| {
             self.look_up(names, partitions.iter().map(|id| (*id, point)).collect())
@@ -160,13 +160,13 @@ impl GroupReader {
     /// Asks the leaders which records were written at these times.
     pub async fn look_up_times(
         &mut self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         questions: TimeQuestions,
     ) -> TimeAnswers {
         let points = questions
             .into_iter()
             .map(|(id, wall_ms)| (id, LogPoint::Time { wall_ms }));
-        self.look_up(&PartitionNames::of(topology), points.collect())
+        self.look_up(&PartitionNames::of(metadata), points.collect())
             .await
     }
 
@@ -184,7 +184,7 @@ impl GroupReader {
         }
     }
 
-    async fn connect(&mut self, topology: &Topology) {
+    async fn connect(&mut self, metadata: &ClusterMetadata) {
         self.client.wait_for_takeover().await;
         let mut earlier = std::mem::take(&mut self.links);
         let client = &self.client;
@@ -193,7 +193,7 @@ impl GroupReader {
             .network
             .addresses()
             .into_iter()
-            .filter(|(broker, _)| topology.is_active(*broker));
+            .filter(|(broker, _)| metadata.is_active(*broker));
 
         let links = brokers.map(|(broker, address)| {
             let open = earlier.remove(&broker).and_then(|link| link.connection);
@@ -228,11 +228,11 @@ impl GroupReader {
         let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, LogPoint)>> = BTreeMap::new();
         for (id, point) in points {
             let leader = names
-                .topology
+                .metadata
                 .partitions
                 .get(&id)
                 .and_then(|partition| partition.leader);
-            if let Some((leader, topic)) = leader.zip(names.topology.topics.get(&id.topic)) {
+            if let Some((leader, topic)) = leader.zip(names.metadata.topics.get(&id.topic)) {
                 by_leader
                     .entry(leader)
                     .or_default()
@@ -412,10 +412,10 @@ impl Link {
 }
 
 impl<'a> PartitionNames<'a> {
-    fn of(topology: &'a Topology) -> Self {
+    fn of(metadata: &'a ClusterMetadata) -> Self {
         Self {
-            topology,
-            ids: topology
+            metadata,
+            ids: metadata
                 .topics
                 .iter()
                 .map(|(id, topic)| (topic.name.as_str(), *id))
@@ -429,6 +429,6 @@ impl<'a> PartitionNames<'a> {
             topic: *self.ids.get(name.topic.as_str())?,
             number: name.partition,
         };
-        self.topology.partitions.contains_key(&id).then_some(id)
+        self.metadata.partitions.contains_key(&id).then_some(id)
     }
 }

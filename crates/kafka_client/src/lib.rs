@@ -9,7 +9,7 @@ mod tests {
     mod probe;
     mod steps;
 }
-mod topology;
+mod metadata;
 pub mod wire;
 
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::metadata::{registrations, to_model};
 use super::tcp::{lock, on_other_thread, pong};
-use super::topology::{registrations, to_model};
 use super::wire::{
     Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order,
     PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter,
@@ -25,9 +25,9 @@ use tanist_model::failover::observation::{
     BrokerSettings, LogDirState, LogDirsReading, LogEnd, OffsetsReading, ProbeError, QuorumReading,
 };
 use tanist_model::kafka::lost_records::EpochQuery;
+use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignment};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::kafka::timeouts;
-use tanist_model::kafka::topology::{NamedPartitions, OngoingReassignment, Topology};
 use tanist_model::settings::broker::{AUTHORIZER, BROKER_SETTINGS};
 use tanist_model::settings::topic::{
     LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS,
@@ -110,7 +110,7 @@ impl Directory {
 
     /// Notes a list of all topics. The names of deleted topics stay until they are the majority,
     /// because a single broker may not know the newest topics yet.
-    fn note_all_topics(&mut self, existing: &Topology) {
+    fn note_all_topics(&mut self, existing: &ClusterMetadata) {
         self.listed = existing.topics.keys().copied().collect();
         if existing.topics.len().saturating_mul(2) < self.topics.by_id.len() {
             let topics = Arc::make_mut(&mut self.topics);
@@ -231,10 +231,10 @@ impl Exchange {
         let names = Arc::clone(&lock(&self.directory).topics);
         Ok(match request {
             Request::Ping => Reply::Pong(pong(&open.ping(within).await?, open)),
-            Request::Topology => self.read_topology(None).await?,
-            Request::TopologyOf(topics) => {
+            Request::ClusterMetadata => self.read_cluster_metadata(None).await?,
+            Request::ClusterMetadataOf(topics) => {
                 let named = topics.iter().filter_map(|id| names.name(*id).ok());
-                self.read_topology(Some(named.collect())).await?
+                self.read_cluster_metadata(Some(named.collect())).await?
             }
             Request::Metadata(topics) => self.read_metadata(&topics, &names).await?,
             Request::LeaderEpochEnds(queries) => self.read_leader_epochs(queries, &names).await?,
@@ -520,23 +520,23 @@ impl Exchange {
                 Ok(None)
             }
         };
-        let (cluster, answer) = tokio::join!(cluster, self.open.topology(filter, self.within));
-        let topology = self.topology(cluster?, answer?.body.topics).await;
-        Ok(Reply::Metadata(topology))
+        let (cluster, answer) = tokio::join!(cluster, self.open.metadata(filter, self.within));
+        let metadata = self.metadata(cluster?, answer?.body.topics).await;
+        Ok(Reply::Metadata(metadata))
     }
 
     /// Reads the brokers, and the `named` topics or all.
-    async fn read_topology(&self, named: Option<Vec<String>>) -> Result<Reply, CallError> {
+    async fn read_cluster_metadata(&self, named: Option<Vec<String>>) -> Result<Reply, CallError> {
         let (cluster, topics) = tokio::join!(
             self.describe_cluster(),
             self.describe_topics(named.as_deref())
         );
-        let topology = self.topology(Some(cluster?), topics?).await;
+        let metadata = self.metadata(Some(cluster?), topics?).await;
 
         if named.is_none() {
-            lock(&self.directory).note_all_topics(&topology);
+            lock(&self.directory).note_all_topics(&metadata);
         }
-        Ok(Reply::Metadata(topology))
+        Ok(Reply::Metadata(metadata))
     }
 
     async fn describe_topics(&self, named: Option<&[String]>) -> Result<Vec<TopicView>, CallError> {
@@ -547,7 +547,7 @@ impl Exchange {
             .is_none()
         {
             let filter = named.map_or(TopicFilter::All, TopicFilter::Named);
-            return Ok(open.topology(filter, self.within).await?.body.topics);
+            return Ok(open.metadata(filter, self.within).await?.body.topics);
         }
         let Some(named) = named else {
             return Ok(open.eligibility(&[], self.within).await?.body);
@@ -562,17 +562,17 @@ impl Exchange {
     }
 
     /// Converts an answer and stores the names of its topics.
-    async fn topology(
+    async fn metadata(
         &self,
         cluster: Option<ClusterView>,
         topics: Vec<TopicView>,
-    ) -> Arc<Topology> {
-        let topology = on_other_thread(move || to_model(cluster.as_ref(), topics)).await;
+    ) -> Arc<ClusterMetadata> {
+        let metadata = on_other_thread(move || to_model(cluster.as_ref(), topics)).await;
         let mut directory = lock(&self.directory);
-        for (id, topic) in &topology.topics {
+        for (id, topic) in &metadata.topics {
             directory.learn_topic(*id, &topic.name);
         }
-        Arc::new(topology)
+        Arc::new(metadata)
     }
 
     async fn list_offsets(
@@ -843,7 +843,7 @@ fn known_offsets(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::kafka::topology::Topic;
+    use tanist_model::kafka::metadata::Topic;
 
     #[test]
     fn deleted_topics_are_forgotten_once_they_are_the_majority() {
@@ -861,9 +861,9 @@ mod tests {
                 )
             };
 
-            directory.note_all_topics(&Topology {
+            directory.note_all_topics(&ClusterMetadata {
                 topics: existing.iter().map(topic).collect(),
-                ..Topology::default()
+                ..ClusterMetadata::default()
             });
             directory.topics.ids.keys().cloned().collect::<Vec<_>>()
         };

@@ -17,7 +17,7 @@ use super::step_sender::{ApplyError, PeerPreference, SendLease, refusal_from};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 /// Kafka's controllers refuse requests that lead to more than 10,000 metadata records. Each setting
 /// is one.
@@ -81,7 +81,7 @@ impl<N: Network> StepSender<N> {
             .map(|change| change.partition.topic)
             .collect();
         let mut preference = PeerPreference::default();
-        let topology = self
+        let metadata = self
             .reread_partitions(&topics, &mut preference, lease)
             .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
@@ -90,7 +90,7 @@ impl<N: Network> StepSender<N> {
         let mut done = Vec::new();
         let mut skipped = Vec::new();
         for change in changes {
-            match replica_state(change, &topology, &ongoing) {
+            match replica_state(change, &metadata, &ongoing) {
                 ReplicaState::AsPlanned => ready.push(change),
                 ReplicaState::AlreadyDone => done.push(change.partition),
                 ReplicaState::Changed => skipped.push((StepRefusal::Stale, change.partition)),
@@ -177,11 +177,11 @@ impl<N: Network> StepSender<N> {
         let mut refused = BTreeSet::new();
         let topics: BTreeSet<TopicId> = settings.keys().filter_map(|owner| owner.topic()).collect();
         if !topics.is_empty() {
-            let topology = self
+            let metadata = self
                 .reread_partitions(&topics, &mut preference, lease)
                 .await?;
             for (_, values) in
-                settings.extract_if(.., |owner, _| is_deleted_topic(*owner, &topology))
+                settings.extract_if(.., |owner, _| is_deleted_topic(*owner, &metadata))
             {
                 // The topic is deleted: a reset is done already, but a new value cannot be set.
                 if values.values().any(Option::is_some) {
@@ -227,11 +227,11 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
     ) -> Result<StepStatus, ApplyError> {
         let mut preference = PeerPreference::default();
-        let topology = self
+        let metadata = self
             .reread_partitions(&BTreeSet::from([topic]), &mut preference, lease)
             .await?;
 
-        let count = topology.partitions_of(topic).count();
+        let count = metadata.partitions_of(topic).count();
         let expected = usize::try_from(existing).unwrap_or(usize::MAX);
         let added = new_partitions(topic, expected, replicas.len());
         if count == expected.saturating_add(replicas.len()) {
@@ -278,10 +278,10 @@ fn reassign_request(changes: &[&ReplicaChange]) -> Request {
     }
 }
 
-fn is_deleted_topic(owner: SettingOwner, topology: &Topology) -> bool {
+fn is_deleted_topic(owner: SettingOwner, metadata: &ClusterMetadata) -> bool {
     owner
         .topic()
-        .is_some_and(|topic| !topology.topics.contains_key(&topic))
+        .is_some_and(|topic| !metadata.topics.contains_key(&topic))
 }
 
 #[derive(Debug, PartialEq)]
@@ -294,7 +294,7 @@ enum ReplicaState {
 
 fn replica_state(
     change: &ReplicaChange,
-    fresh: &Topology,
+    fresh: &ClusterMetadata,
     ongoing: &BTreeMap<PartitionId, OngoingReassignment>,
 ) -> ReplicaState {
     let Some(partition) = fresh.partitions.get(&change.partition) else {
@@ -417,7 +417,7 @@ mod tests {
     use super::ReplicaState::{AlreadyDone, AsPlanned, Changed};
     use super::*;
     use tanist_model::basics::ids::LeaderEpoch;
-    use tanist_model::kafka::topology::Partition;
+    use tanist_model::kafka::metadata::Partition;
 
     const PARTITION: PartitionId = PartitionId {
         topic: TopicId([1; 16]),
@@ -444,9 +444,9 @@ mod tests {
             reassigning: false,
         };
 
-        let fresh = Topology {
+        let fresh = ClusterMetadata {
             partitions: [(PARTITION, partition)].into(),
-            ..Topology::default()
+            ..ClusterMetadata::default()
         };
         let ongoing = ongoing.map(|(replicas, removing)| {
             let replicas = ids(&replicas);

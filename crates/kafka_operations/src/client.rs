@@ -17,7 +17,7 @@ use super::request::{Reply, Request};
 use super::timing::PollIntervals;
 use tanist_model::basics::ids::{BrokerId, Listener};
 use tanist_model::failover::observation::ProbeError;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 type Connections<C> = BTreeMap<(BrokerId, Purpose), Arc<C>>;
 
@@ -31,7 +31,7 @@ pub struct Client<N: Network> {
     pub(super) listener: Listener,
     pub(super) known: KnownCluster,
     schedule: Mutex<ReadSchedule>,
-    /// Held while a reading is merged into the known topology, so that it overwrites no other one.
+    /// Held while a reading is merged into the known metadata, so that it overwrites no other one.
     pub(super) merging: futures::lock::Mutex<()>,
     connections: Mutex<Connections<N::Connection>>,
 }
@@ -175,7 +175,11 @@ impl<N: Network> Client<N> {
     async fn describe_cluster(&self, peer: Peer) -> Result<Reply, CallError> {
         let (connection, _) = self
             .network
-            .connect(peer, Purpose::Topology, self.intervals.connect_timeout)
+            .connect(
+                peer,
+                Purpose::ClusterMetadata,
+                self.intervals.connect_timeout,
+            )
             .await?;
 
         let within = self.intervals.request_timeout;
@@ -184,17 +188,17 @@ impl<N: Network> Client<N> {
             .await
     }
 
-    /// Stores the topology, adds new brokers, and closes the connections to those that have left
+    /// Stores the metadata, adds new brokers, and closes the connections to those that have left
     /// the cluster.
-    pub(super) fn learn_topology(&self, topology: &Arc<Topology>) {
-        let brokers = topology
+    pub(super) fn learn_metadata(&self, metadata: &Arc<ClusterMetadata>) {
+        let brokers = metadata
             .brokers
             .keys()
             .copied()
             .filter(|broker| self.network.has_address(*broker));
         self.known.add_brokers(brokers, self.network.now());
 
-        let left = self.known.learn_topology(topology);
+        let left = self.known.learn_metadata(metadata);
         self.connections()
             .retain(|(broker, _), _| !left.contains(broker));
     }

@@ -38,7 +38,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::{Fact, ProbeError};
 use tanist_model::failover::outcome::StepRefusal;
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 /// The partitions for which Kafka has begun to remove a replica instead of failing over.
 #[derive(Debug, Default)]

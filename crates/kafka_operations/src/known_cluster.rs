@@ -19,9 +19,9 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ReplicaChange;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::observation::{BrokerSettings, QuorumReading};
+use tanist_model::kafka::metadata::{ClusterMetadata, OngoingReassignment, has_same_brokers};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::kafka::timeouts::METADATA_DELAY_MAX;
-use tanist_model::kafka::topology::{OngoingReassignment, Topology, has_same_brokers};
 
 /// After this time without a reading of the metadata log, the list of its followers is too old.
 const LOG_FOLLOWERS_AGE_MAX: Duration = Duration::from_secs(10);
@@ -32,8 +32,8 @@ pub(super) struct KnownCluster(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     brokers: BTreeMap<BrokerId, KnownBroker>,
-    topology: Option<Arc<Topology>>,
-    /// The partitions of each broker in that topology, from the first time that they are needed.
+    metadata: Option<Arc<ClusterMetadata>>,
+    /// The partitions of each broker in that metadata, from the first time that they are needed.
     hosted: Arc<OnceLock<BTreeMap<BrokerId, Vec<PartitionId>>>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
     /// `follower.replication.throttled.replicas` of the topics that name any.
@@ -243,40 +243,40 @@ impl KnownCluster {
         })
     }
 
-    pub(super) fn topology(&self) -> Option<Arc<Topology>> {
-        self.known().topology.clone()
+    pub(super) fn metadata(&self) -> Option<Arc<ClusterMetadata>> {
+        self.known().metadata.clone()
     }
 
     pub(super) fn partition_count(&self) -> usize {
-        self.topology()
-            .map_or(0, |topology| topology.partitions.len())
+        self.metadata()
+            .map_or(0, |metadata| metadata.partitions.len())
     }
 
     /// Returns the partitions with a replica on a broker, in order.
     pub(super) fn hosted(&self, broker: BrokerId) -> Vec<PartitionId> {
         let known = self.known();
-        let topology = known.topology.clone().unwrap_or_default();
+        let metadata = known.metadata.clone().unwrap_or_default();
         let hosted = Arc::clone(&known.hosted);
         // The pings need this lock, and must not wait for a pass over all partitions.
         drop(known);
 
-        let by_broker = hosted.get_or_init(|| topology.partitions_by_broker(&BTreeSet::new()));
+        let by_broker = hosted.get_or_init(|| metadata.partitions_by_broker(&BTreeSet::new()));
         by_broker.get(&broker).cloned().unwrap_or_default()
     }
 
-    /// Stores the topology, and forgets the brokers that have left the cluster. Returns these.
+    /// Stores the metadata, and forgets the brokers that have left the cluster. Returns these.
     ///
     /// They are neither registered nor in any replica list, and they do not answer. If one of them
     /// comes back, the metadata contains its address again.
-    pub(super) fn learn_topology(&self, topology: &Arc<Topology>) -> Vec<BrokerId> {
+    pub(super) fn learn_metadata(&self, metadata: &Arc<ClusterMetadata>) -> Vec<BrokerId> {
         let mut known = self.known();
-        let before = known.topology.replace(Arc::clone(topology));
-        if before.is_none_or(|before| !Arc::ptr_eq(&before, topology)) {
+        let before = known.metadata.replace(Arc::clone(metadata));
+        if before.is_none_or(|before| !Arc::ptr_eq(&before, metadata)) {
             known.hosted = Arc::default();
         }
 
         let left = known.brokers.extract_if(.., |id, broker| {
-            !topology.brokers.contains_key(id) && !broker.answers
+            !metadata.brokers.contains_key(id) && !broker.answers
         });
         left.map(|(id, _)| id).collect()
     }
@@ -319,8 +319,8 @@ impl KnownCluster {
     }
 
     /// Returns the topics without `min.insync.replicas` that no earlier call has returned.
-    pub(super) fn take_new_topics(&self, topology: &Topology) -> BTreeSet<TopicId> {
-        let lacking: BTreeSet<TopicId> = topology
+    pub(super) fn take_new_topics(&self, metadata: &ClusterMetadata) -> BTreeSet<TopicId> {
+        let lacking: BTreeSet<TopicId> = metadata
             .topics
             .iter()
             .filter(|(_, topic)| topic.min_isr.is_none())
@@ -342,14 +342,14 @@ impl KnownCluster {
     /// whose throttle is new, or names other followers than before.
     pub(super) fn learn_topic_settings(&self, settings: &TopicSettings) -> BTreeSet<TopicId> {
         let mut known = self.known();
-        let topology = known.topology.clone().unwrap_or_default();
+        let metadata = known.metadata.clone().unwrap_or_default();
 
         let min_isr = Arc::make_mut(&mut known.min_isr);
-        min_isr.retain(|id, _| topology.topics.contains_key(id));
+        min_isr.retain(|id, _| metadata.topics.contains_key(id));
         min_isr.extend(&settings.min_isr);
 
         let throttled = &mut known.throttled_followers;
-        throttled.retain(|id, _| topology.topics.contains_key(id));
+        throttled.retain(|id, _| metadata.topics.contains_key(id));
 
         let [_, name] = THROTTLED_REPLICAS;
         let mut newly_throttled = BTreeSet::new();
@@ -447,14 +447,14 @@ impl KnownCluster {
         }
     }
 
-    /// Returns the partitions that are being reassigned, as far as this topology knows.
+    /// Returns the partitions that are being reassigned, as far as this metadata knows.
     ///
     /// The controller lists reassignments, and a broker's metadata can be older. It then still
     /// shows old and new replicas together, or a new replica whose copy was cancelled. A failover
     /// would take these for the regular ones, and keep them.
     pub(super) fn reassigning_in(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         now: Timestamp,
     ) -> Arc<BTreeSet<PartitionId>> {
         let known = self.known();
@@ -463,7 +463,7 @@ impl KnownCluster {
             if known.reassigning.contains(id) {
                 continue;
             }
-            let Some(shown) = topology.partitions.get(id) else {
+            let Some(shown) = metadata.partitions.get(id) else {
                 continue;
             };
 

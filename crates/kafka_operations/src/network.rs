@@ -83,8 +83,8 @@ pub enum Peer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     Pings,
-    Topology,
-    /// The topology of some topics, which must not wait behind that of a large cluster.
+    ClusterMetadata,
+    /// The metadata of some topics, which must not wait behind that of a large cluster.
     NamedTopics,
     MetadataLag,
     Offsets,

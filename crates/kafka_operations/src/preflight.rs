@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Move};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 use super::request::Reassignment;
 
@@ -102,7 +102,7 @@ pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)])
 }
 
 /// Compares the moves of an action with new metadata.
-pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
+pub fn classify_moves(action: &Action, fresh: &ClusterMetadata) -> PreflightResult {
     let mut result = PreflightResult::default();
     for moved in action.moves() {
         for id in moved.partitions.iter() {
@@ -171,12 +171,12 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
 mod tests {
     use super::*;
     use tanist_model::basics::ids::{LeaderEpoch, TopicId};
-    use tanist_model::kafka::topology::Topic;
+    use tanist_model::kafka::metadata::Topic;
 
-    fn cluster(replicas: [i32; 3], isr: &[i32], leader: i32, epoch: i32) -> Topology {
+    fn cluster(replicas: [i32; 3], isr: &[i32], leader: i32, epoch: i32) -> ClusterMetadata {
         let topic = TopicId([1; 16]);
-        let mut topology = Topology::default();
-        topology.topics.insert(
+        let mut metadata = ClusterMetadata::default();
+        metadata.topics.insert(
             topic,
             Topic {
                 name: "orders".to_owned(),
@@ -193,13 +193,13 @@ mod tests {
             elr: std::collections::BTreeSet::new(),
             reassigning: false,
         };
-        topology
+        metadata
             .partitions
             .insert(PartitionId { topic, number: 0 }, partition);
-        topology
+        metadata
     }
 
-    fn check(removed: Option<i32>, fresh: &Topology) -> String {
+    fn check(removed: Option<i32>, fresh: &ClusterMetadata) -> String {
         let id = PartitionId {
             topic: TopicId([1; 16]),
             number: 0,
@@ -276,7 +276,7 @@ mod tests {
                 "changed"
             );
 
-            assert_eq!(check(removed, &Topology::default()), "changed");
+            assert_eq!(check(removed, &ClusterMetadata::default()), "changed");
         }
 
         assert_eq!(

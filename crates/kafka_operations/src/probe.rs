@@ -5,11 +5,11 @@
 //! not delay the others.
 
 mod copies;
+mod metadata;
 mod metadata_lag;
 mod pings;
 mod replicas;
 mod settings;
-mod topology;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, ProbeRequ
 impl<N: Network> Client<N> {
     /// Starts the regular probes.
     pub fn start_probes(self: &Arc<Self>) {
-        self.spawn(Self::watch_topology);
+        self.spawn(Self::watch_metadata);
         self.spawn(Self::watch_reassignments_and_settings);
         self.spawn(Self::watch_metadata_lag);
     }
@@ -48,14 +48,14 @@ impl<N: Network> Client<N> {
                     .await;
             }),
             ProbeRequest::Watch(scope) => self.watch(&scope),
-            ProbeRequest::Topology { excluded, attempt } => {
+            ProbeRequest::ClusterMetadata { excluded, attempt } => {
                 let brokers = self
                     .known
                     .candidate_brokers(rotation_offset(attempt), &excluded);
 
                 if excluded.is_empty() {
                     let scope = self.schedule().watched_scope(self.network.now());
-                    self.spawn(|client| client.probe_topology(brokers.clone(), scope));
+                    self.spawn(|client| client.probe_metadata(brokers.clone(), scope));
                 } else {
                     self.probe_topics_of_failed(excluded, brokers.clone());
                 }

@@ -48,11 +48,11 @@ pub fn estimate(size: ClusterSize) -> ReadingLoad {
         log_dirs_interval(replicas).max(intervals.background),
     );
 
-    let permille_with = |topology_interval: Duration, offsets: usize| {
+    let permille_with = |metadata_interval: Duration, offsets: usize| {
         let described = partitions * BROKERS_PER_QUERY;
-        let topology = per_second(DESCRIBE_PARTITION_WORK, described, topology_interval);
+        let metadata = per_second(DESCRIBE_PARTITION_WORK, described, metadata_interval);
         let log_ends = per_second(OFFSET_WORK, offsets, intervals.offsets);
-        let work = (BASE_WORK_PER_SECOND + topology + settings + log_dirs + log_ends) * NODES;
+        let work = (BASE_WORK_PER_SECOND + metadata + settings + log_dirs + log_ends) * NODES;
         u32::try_from(work.as_millis()).unwrap_or(u32::MAX)
     };
 

@@ -28,11 +28,11 @@ const LOG_READING_GAP_MAX: Duration = Duration::from_secs(2);
 const SHOWN_WITHIN: Duration = Duration::from_secs(3);
 
 /// Without a sign of a change, each page after the first adds this much to the time between two
-/// readings of the whole topology. A trio then costs all brokers together about 1 % of a core.
+/// readings of the whole metadata. A trio then costs all brokers together about 1 % of a core.
 const QUIET_TIME_PER_PAGE: Duration = Duration::from_secs(2);
 const QUIET_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// Longer than the pause between two readings of the topology, and the first of them.
+/// Longer than the pause between two readings of the metadata, and the first of them.
 const WATCHED_FOR: Duration = METADATA_INTERVAL_MAX.saturating_add(Duration::from_millis(1500));
 
 /// A partition is read in each round for this long after a record, so that the pauses between

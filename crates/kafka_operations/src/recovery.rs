@@ -21,7 +21,7 @@ use super::timing::RECHECK_TIMEOUT;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::change::recovery::{MissingCopy, PartitionRecovery, RecoveryProgress};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
-use tanist_model::kafka::topology::{Registration, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Registration};
 
 /// Between two readings of the new order. Brokers usually show it after some milliseconds.
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -34,7 +34,7 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
     ) -> Result<StepStatus, ApplyError> {
         let mut preference = PeerPreference::default();
-        let topology = self
+        let metadata = self
             .reread_unchanged(recoveries, &mut preference, lease)
             .await?;
         self.check_logs(recoveries, lease).await?;
@@ -43,7 +43,7 @@ impl<N: Network> StepSender<N> {
 
         let unordered = recoveries
             .iter()
-            .filter(|recovery| replicas_of(recovery, &topology) != recovery.new_order())
+            .filter(|recovery| replicas_of(recovery, &metadata) != recovery.new_order())
             .collect();
         self.sort_replicas(unordered, &preference, lease).await?;
 
@@ -66,12 +66,12 @@ impl<N: Network> StepSender<N> {
         recoveries: &[PartitionRecovery],
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<Topology, ApplyError> {
+    ) -> Result<ClusterMetadata, ApplyError> {
         let topics = recoveries
             .iter()
             .map(|recovery| recovery.partition.topic)
             .collect();
-        let topology = self.reread_partitions(&topics, preference, lease).await?;
+        let metadata = self.reread_partitions(&topics, preference, lease).await?;
 
         let read = |reply| match reply {
             Reply::Cluster { registered, .. } => Some(registered),
@@ -80,17 +80,17 @@ impl<N: Network> StepSender<N> {
         let (_, registered) = self
             .first_answer(preference, &Request::DescribeCluster, read, lease)
             .await?;
-        let mut topology = Arc::unwrap_or_clone(topology);
-        topology.brokers = registered
+        let mut metadata = Arc::unwrap_or_clone(metadata);
+        metadata.brokers = registered
             .into_iter()
             .map(|(broker, state)| (broker, Registration { rack: None, state }))
             .collect();
 
         let is_unchanged = recoveries
             .iter()
-            .all(|recovery| recovery.progress(&topology) == RecoveryProgress::AwaitsElection);
+            .all(|recovery| recovery.progress(&metadata) == RecoveryProgress::AwaitsElection);
         if is_unchanged {
-            Ok(topology)
+            Ok(metadata)
         } else {
             Err(ApplyError::Stale(StepRefusal::Stale))
         }
@@ -209,12 +209,12 @@ impl<N: Network> StepSender<N> {
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
         // The lease ends this loop.
         loop {
-            let topology = self
+            let metadata = self
                 .reread_unchanged(recoveries, &mut PeerPreference::default(), lease)
                 .await?;
             if recoveries
                 .iter()
-                .all(|recovery| has_copies_first(recovery, &topology))
+                .all(|recovery| has_copies_first(recovery, &metadata))
             {
                 break;
             }
@@ -237,16 +237,16 @@ fn refused_order(why: StepRefusal) -> ApplyError {
     ApplyError::Refused(why, message.to_owned())
 }
 
-fn replicas_of<'a>(recovery: &PartitionRecovery, topology: &'a Topology) -> &'a [BrokerId] {
-    topology
+fn replicas_of<'a>(recovery: &PartitionRecovery, metadata: &'a ClusterMetadata) -> &'a [BrokerId] {
+    metadata
         .partitions
         .get(&recovery.partition)
         .map_or(&[], |partition| &partition.replicas)
 }
 
-fn has_copies_first(recovery: &PartitionRecovery, topology: &Topology) -> bool {
+fn has_copies_first(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> bool {
     let ranked: Vec<BrokerId> = recovery.copies().map(|known| known.copy.broker).collect();
-    replicas_of(recovery, topology).starts_with(&ranked)
+    replicas_of(recovery, metadata).starts_with(&ranked)
 }
 
 /// Returns `None` if a partition has no order left to try.

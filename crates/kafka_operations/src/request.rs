@@ -15,8 +15,8 @@ use tanist_model::failover::observation::{
     BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading,
 };
 use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
-pub use tanist_model::kafka::topology::OngoingReassignment;
-use tanist_model::kafka::topology::{BrokerState, Topology};
+pub use tanist_model::kafka::metadata::OngoingReassignment;
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 
 /// A request to one broker. [`Self::is_change`] tells which ones can change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
@@ -24,9 +24,9 @@ pub enum Request {
     Ping,
     /// Reads all brokers and topics, with the eligible leader replicas. It is slower than
     /// [`Self::Metadata`].
-    Topology,
-    /// Like [`Self::Topology`], for all brokers and only these topics.
-    TopologyOf(BTreeSet<TopicId>),
+    ClusterMetadata,
+    /// Like [`Self::ClusterMetadata`], for all brokers and only these topics.
+    ClusterMetadataOf(BTreeSet<TopicId>),
     /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the
     /// active controller.
     Quorum,
@@ -145,7 +145,7 @@ pub enum Reply {
     BrokerSettings(BrokerSettings),
     TopicSettings(TopicSettings),
     /// The cluster as the broker sees it. It lacks `min.insync.replicas` and reassignments.
-    Metadata(Arc<Topology>),
+    Metadata(Arc<ClusterMetadata>),
     /// Partitions with an error are missing.
     LeaderEpochEnds(BTreeMap<PartitionId, LeaderEpochEnd>),
     Cluster {

@@ -34,7 +34,7 @@ use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Move, Step};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// Why a step was not applied. Each variant tells the caller what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -69,19 +69,19 @@ pub struct Applied {
     pub open_request: Option<OpenRequest>,
 }
 
-/// The topology after a plan, as several brokers show it.
+/// The metadata after a plan, as several brokers show it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadBackResult {
     /// One for each broker that answered in time, at most two.
-    pub topologies: Vec<Topology>,
+    pub metadata_views: Vec<ClusterMetadata>,
     /// How many were requested: two, or one if only one broker is left.
-    pub topologies_wanted: usize,
+    pub metadata_wanted: usize,
 }
 
 impl ReadBackResult {
     /// Returns whether all brokers answered.
     pub fn is_complete(&self) -> bool {
-        self.topologies.len() >= self.topologies_wanted
+        self.metadata_views.len() >= self.metadata_wanted
     }
 }
 
@@ -122,7 +122,7 @@ type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
 /// What a step reads before it moves leaders.
 struct FreshReadings<C> {
     /// The metadata of each broker that has answered.
-    answers: Vec<Arc<Topology>>,
+    answers: Vec<Arc<ClusterMetadata>>,
     /// The topics whose throttle is new, or may be lower than the plan knows.
     newly_throttled: BTreeSet<TopicId>,
     forwarder: Forwarder<C>,
@@ -246,24 +246,24 @@ impl<N: Network> StepSender<N> {
         self.connect_to_slow_brokers(excluded).await;
 
         // If only one broker is left, its answer must be enough.
-        let topologies_wanted = self.brokers(excluded).len().clamp(1, 2);
+        let metadata_wanted = self.brokers(excluded).len().clamp(1, 2);
         let answers = self
             .read_metadata(
                 excluded,
                 topics,
-                topologies_wanted,
+                metadata_wanted,
                 READ_BACK_TIMEOUT,
                 READ_BACK_TIMEOUT,
             )
             .await;
 
-        let topologies = answers
+        let metadata_views = answers
             .into_iter()
-            .map(|(_, topology)| Arc::unwrap_or_clone(topology))
+            .map(|(_, metadata)| Arc::unwrap_or_clone(metadata))
             .collect();
         let result = ReadBackResult {
-            topologies,
-            topologies_wanted,
+            metadata_views,
+            metadata_wanted,
         };
         if !result.is_complete() {
             self.client.network.sleep(READ_BACK_RETRY_DELAY).await;
@@ -295,12 +295,12 @@ impl<N: Network> StepSender<N> {
         } = self
             .read_before_moving(step.action.moves(), &mut preference, lease)
             .await?;
-        let topology = merge(&answers)?;
+        let metadata = merge(&answers)?;
         let PreflightResult {
             mut ready,
             already_done: mut done,
             mut skipped,
-        } = classify_moves(&step.action, &topology);
+        } = classify_moves(&step.action, &metadata);
 
         if matches!(step.action, Action::RemoveFromIsr { .. }) {
             // The request sets whole lists of replicas, whatever lists Kafka has by then. A request
@@ -559,7 +559,7 @@ impl<N: Network> StepSender<N> {
         topics: &BTreeSet<TopicId>,
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<Arc<Topology>, ApplyError> {
+    ) -> Result<Arc<ClusterMetadata>, ApplyError> {
         merge(&self.read_again(topics, preference, lease).await?)
     }
 
@@ -569,7 +569,7 @@ impl<N: Network> StepSender<N> {
         topics: &BTreeSet<TopicId>,
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<Vec<Arc<Topology>>, ApplyError> {
+    ) -> Result<Vec<Arc<ClusterMetadata>>, ApplyError> {
         let within = self.remaining(lease)?;
 
         // A broker that is cut off from the controllers returns old data. Ask two brokers and
@@ -587,7 +587,7 @@ impl<N: Network> StepSender<N> {
         self.remaining(lease)?;
 
         preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
-        Ok(answers.into_iter().map(|(_, topology)| topology).collect())
+        Ok(answers.into_iter().map(|(_, metadata)| metadata).collect())
     }
 
     pub(super) async fn ongoing_reassignments(
@@ -810,7 +810,7 @@ impl<N: Network> StepSender<N> {
         count: usize,
         within: Duration,
         others_within: Duration,
-    ) -> Vec<(BrokerId, Arc<Topology>)> {
+    ) -> Vec<(BrokerId, Arc<ClusterMetadata>)> {
         let others_until = self.client.network.now().plus(others_within);
         let mut requests: FuturesUnordered<_> = self
             .metadata_sources(excluded)
@@ -847,7 +847,7 @@ impl<N: Network> StepSender<N> {
         peer: BrokerId,
         topics: &BTreeSet<TopicId>,
         within: Duration,
-    ) -> Option<(BrokerId, Arc<Topology>)> {
+    ) -> Option<(BrokerId, Arc<ClusterMetadata>)> {
         let request = Request::Metadata(topics.clone());
         let purpose = match self.client.existing_connection(peer, Purpose::StepMetadata) {
             Some(_) => Purpose::StepMetadata,
@@ -855,7 +855,7 @@ impl<N: Network> StepSender<N> {
         };
 
         match self.client.ask(peer, purpose, request, within).await {
-            Ok(Reply::Metadata(topology)) => Some((peer, topology)),
+            Ok(Reply::Metadata(metadata)) => Some((peer, metadata)),
             _ => None,
         }
     }
@@ -948,14 +948,14 @@ fn is_slow(round_trip: Duration) -> bool {
     round_trip >= HEDGE_AFTER
 }
 
-fn merge(answers: &[Arc<Topology>]) -> Result<Arc<Topology>, ApplyError> {
-    Topology::merge_answers(answers.iter().cloned()).ok_or_else(|| {
+fn merge(answers: &[Arc<ClusterMetadata>]) -> Result<Arc<ClusterMetadata>, ApplyError> {
+    ClusterMetadata::merge_answers(answers.iter().cloned()).ok_or_else(|| {
         ApplyError::Unreachable("no broker returned its metadata in time".to_owned())
     })
 }
 
 /// Returns whether the answers show exactly one list of replicas for a partition.
-fn agree_on_replicas(answers: &[Arc<Topology>], id: PartitionId) -> bool {
+fn agree_on_replicas(answers: &[Arc<ClusterMetadata>], id: PartitionId) -> bool {
     let lists: BTreeSet<_> = answers
         .iter()
         .filter_map(|answer| answer.partitions.get(&id))

@@ -39,8 +39,8 @@ use crate::failover::plan::{
 use crate::failover::review::{ProceedReason, ReviewOutcome};
 use crate::failover::ruling::{GuardRuling, Objection};
 use crate::failover::snapshot::{ActiveConstraints, Snapshot};
+use crate::kafka::metadata::{BrokerState, ClusterMetadata, Partition, PartitionSet, Topic};
 use crate::kafka::per_replica::PerReplica;
-use crate::kafka::topology::{BrokerState, Partition, PartitionSet, Topic, Topology};
 use crate::operator::notification::Notification;
 use crate::settings::alert_level::AlertLevel;
 use crate::settings::changeable::ChangedSettings;
@@ -265,9 +265,9 @@ fn snapshot() -> Snapshot {
         internal: false,
         min_isr: Some(2),
     };
-    let topology = Topology {
+    let metadata = ClusterMetadata {
         topics: BTreeMap::from([(ORDERS, topic("orders")), (PAYMENTS, topic("payments"))]),
-        ..Topology::default()
+        ..ClusterMetadata::default()
     };
 
     Snapshot {
@@ -276,10 +276,10 @@ fn snapshot() -> Snapshot {
         controller: None,
         reports: BTreeMap::new(),
         voters: BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]),
-        topology: Arc::new(topology),
-        topology_age: Duration::from_millis(40),
-        topology_sources: [].into(),
-        topology_scope: ReadScope::Cluster,
+        metadata: Arc::new(metadata),
+        metadata_age: Duration::from_millis(40),
+        metadata_sources: [].into(),
+        metadata_scope: ReadScope::Cluster,
         loads: BTreeMap::new(),
         log_ends: PerReplica::default(),
         fresh_log_ends: PerReplica::default(),

@@ -106,7 +106,7 @@ impl Monitor {
 
     /// Begins the answer to a question about a partition or a topic with who leads it now.
     pub fn add_present_leaders(&self, question: &WhyQuestion, explanation: &mut Explanation) {
-        let (Some(topology), None) = (self.readings.topology(), question.moment) else {
+        let (Some(metadata), None) = (self.readings.metadata(), question.moment) else {
             return;
         };
         let name = match (&question.partition, &question.topic) {
@@ -114,11 +114,11 @@ impl Monitor {
             (None, Some(topic)) => topic.text(),
             (None, None) => return,
         };
-        let Some((topic, _)) = topology.topics.iter().find(|(_, topic)| topic.name == name) else {
+        let Some((topic, _)) = metadata.topics.iter().find(|(_, topic)| topic.name == name) else {
             return;
         };
 
-        let mut partitions = topology.partitions_of(*topic);
+        let mut partitions = metadata.partitions_of(*topic);
         let Some(asked) = &question.partition else {
             let leaders = partitions.map(|(_, partition)| partition.leader);
             return add_topic_leaders(explanation, name, leaders);
@@ -157,24 +157,24 @@ impl Monitor {
 
     /// Returns the nearest names if the cluster has no such topic.
     pub fn unknown_topic(&self, name: &str) -> Option<NotFound> {
-        let topology = self.readings.topology()?;
-        if topology.topics.values().any(|topic| topic.name == name) {
+        let metadata = self.readings.metadata()?;
+        if metadata.topics.values().any(|topic| topic.name == name) {
             return None;
         }
         Some(NotFound::Topic {
             name: name.parse::<TopicName>().ok()?,
-            similar: topology.topics_like(name),
+            similar: metadata.topics_like(name),
         })
     }
 
     fn unknown_partition(&self, partition: &NamedPartition) -> Option<NotFound> {
         self.unknown_topic(&partition.topic).or_else(|| {
-            let topology = self.readings.topology()?;
-            let (id, _) = topology
+            let metadata = self.readings.metadata()?;
+            let (id, _) = metadata
                 .topics
                 .iter()
                 .find(|(_, topic)| topic.name == partition.topic)?;
-            let partitions = u32::try_from(topology.partitions_of(*id).count()).unwrap_or(u32::MAX);
+            let partitions = u32::try_from(metadata.partitions_of(*id).count()).unwrap_or(u32::MAX);
             let is_unknown =
                 u32::try_from(partition.number).is_ok_and(|number| partitions <= number);
             is_unknown.then(|| NotFound::Partition {
@@ -185,7 +185,7 @@ impl Monitor {
     }
 
     fn unknown_broker(&self, broker: BrokerId) -> Option<NotFound> {
-        let brokers = &self.readings.topology()?.brokers;
+        let brokers = &self.readings.metadata()?.brokers;
         let known = || brokers.keys().copied().map(FailureTarget::Broker).collect();
         (!brokers.contains_key(&broker)).then(|| NotFound::FailureTarget {
             target: FailureTarget::Broker(broker),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Monitor;
 use tanist_model::answer::capacity::{CapacityView, DiskFilling, DiskView, TopicSize};
 use tanist_model::basics::ids::{PartitionId, TopicId};
-use tanist_model::kafka::topology::Topic;
+use tanist_model::kafka::metadata::Topic;
 use tanist_model::operator::query::Traffic;
 use tanist_model::settings::topic::RETENTION_MS;
 use tanist_observe::disk_growth::{DiskOutlook, Retention, disk_outlooks};
@@ -18,7 +18,7 @@ impl Monitor {
     /// Returns sizes, the present traffic, and a forecast. `None` if the metadata is not known yet.
     pub fn capacity(&self, traffic: Traffic) -> Option<CapacityView> {
         let readings = &self.readings;
-        let topology = readings.topology()?;
+        let metadata = readings.metadata()?;
         let known_in = readings.daily_traffic.known_in();
         let mut outlooks = disk_outlooks(readings, traffic, |_, own| own);
         let has_forecast = known_in.is_none() && !readings.topic_settings.is_empty();
@@ -55,7 +55,7 @@ impl Monitor {
         let mut sizes: BTreeMap<TopicId, (u64, u64)> = BTreeMap::new();
         for (broker, dirs) in &readings.log_dirs {
             let leads = |id: &PartitionId| {
-                topology
+                metadata
                     .partitions
                     .get(id)
                     .is_some_and(|partition| partition.leader == Some(*broker))
@@ -71,7 +71,7 @@ impl Monitor {
             }
         }
 
-        let mut topics: Vec<TopicSize> = topology
+        let mut topics: Vec<TopicSize> = metadata
             .topics
             .iter()
             .map(|(id, topic)| self.topic_size(*id, topic, sizes.get(id).copied()))
@@ -100,9 +100,9 @@ impl Monitor {
         let readings = &self.readings;
         let (bytes, bytes_in_per_s) = size.unwrap_or_default();
         let partitions = readings
-            .topology
+            .metadata
             .iter()
-            .map(|current| current.topology.partitions_of(id).count())
+            .map(|current| current.metadata.partitions_of(id).count())
             .sum::<usize>();
         let retention = readings
             .topic_settings

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, has_same_brokers};
 use tanist_observe::readings::Readings;
 
 /// If two readings are further apart, a replica may have joined the ISR and become leader between
@@ -21,35 +21,35 @@ pub struct ChangeCounts {
     /// How often each broker left ISRs after it was in all of them. A restart counts once, for any
     /// number of replicas.
     pub isr_shrinks: BTreeMap<BrokerId, u64>,
-    last: Option<LastTopology>,
+    last: Option<LastMetadata>,
 }
 
 #[derive(Debug, Clone)]
-struct LastTopology {
-    topology: Arc<Topology>,
+struct LastMetadata {
+    metadata: Arc<ClusterMetadata>,
     out_of_sync: BTreeSet<BrokerId>,
     confirmed_at: Timestamp,
 }
 
 impl ChangeCounts {
-    /// Compares the newest topology with the last one.
+    /// Compares the newest metadata with the last one.
     pub(super) fn note(&mut self, readings: &Readings) {
-        let Some(current) = &readings.topology else {
+        let Some(current) = &readings.metadata else {
             return;
         };
 
         let confirmed_at = current.confirmed_at;
         if let Some(last) = &mut self.last
-            && Arc::ptr_eq(&last.topology, &current.topology)
+            && Arc::ptr_eq(&last.metadata, &current.metadata)
         {
             last.confirmed_at = confirmed_at;
             return;
         }
 
-        let out_of_sync = brokers_out_of_sync(&current.topology);
-        let topology = Arc::clone(&current.topology);
-        if let Some(last) = self.last.replace(LastTopology {
-            topology,
+        let out_of_sync = brokers_out_of_sync(&current.metadata);
+        let metadata = Arc::clone(&current.metadata);
+        if let Some(last) = self.last.replace(LastMetadata {
+            metadata,
             out_of_sync,
             confirmed_at,
         }) {
@@ -57,10 +57,10 @@ impl ChangeCounts {
         }
     }
 
-    fn compare(&mut self, before: &LastTopology) {
+    fn compare(&mut self, before: &LastMetadata) {
         let Some(now) = &self.last else { return };
         let has_gap = now.confirmed_at.since(before.confirmed_at) > READING_GAP_MAX;
-        for (_, old, new) in partitions_in_both(&before.topology, &now.topology) {
+        for (_, old, new) in partitions_in_both(&before.metadata, &now.metadata) {
             if new.leader == old.leader {
                 continue;
             }
@@ -86,10 +86,10 @@ fn was_unclean(old: &Partition, new: &Partition, leader: BrokerId) -> bool {
         && !is_moved
 }
 
-fn brokers_out_of_sync(topology: &Topology) -> BTreeSet<BrokerId> {
+fn brokers_out_of_sync(metadata: &ClusterMetadata) -> BTreeSet<BrokerId> {
     let mut out_of_sync = BTreeSet::new();
     // A replica that a reassignment adds is not in sync yet.
-    for partition in topology
+    for partition in metadata
         .partitions
         .values()
         .filter(|partition| !partition.reassigning)
@@ -110,8 +110,8 @@ fn brokers_out_of_sync(topology: &Topology) -> BTreeSet<BrokerId> {
 /// Returns each partition that both have, in its old and its new state. Both maps are sorted, so
 /// one pass over each is enough.
 pub(super) fn partitions_in_both<'a>(
-    before: &'a Topology,
-    now: &'a Topology,
+    before: &'a ClusterMetadata,
+    now: &'a ClusterMetadata,
 ) -> impl Iterator<Item = (&'a PartitionId, &'a Partition, &'a Partition)> {
     let mut old = before.partitions.iter().peekable();
     now.partitions.iter().filter_map(move |(id, new)| {
@@ -125,17 +125,17 @@ pub(super) fn partitions_in_both<'a>(
 mod tests {
     use super::*;
     use crate::Monitor;
-    use tanist_failover::fixture::topology_reading;
+    use tanist_failover::fixture::metadata_reading;
     use tanist_model::basics::ids::BrokerId;
     use tanist_model::failover::observation::{Fact, Observation, ProbeError, ProbeKind};
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 
-    /// Passes one topology after the other to a monitor. A line `gap` stands for a reading without
-    /// an answer.
-    fn counts(topologies: &[&str]) -> (u64, u64, Vec<(i32, u64)>) {
+    /// Passes one version of the metadata after the other to a monitor. A line `gap` stands for a
+    /// reading without an answer.
+    fn counts(metadata_views: &[&str]) -> (u64, u64, Vec<(i32, u64)>) {
         let mut monitor = Monitor::default();
-        for (number, text) in (1..).zip(topologies) {
+        for (number, text) in (1..).zip(metadata_views) {
             let at = Timestamp(3_000_000 * number);
             let fact = if *text == "gap" {
                 Fact::Unavailable {
@@ -144,7 +144,7 @@ mod tests {
                     error: ProbeError::NoAnswer,
                 }
             } else {
-                Fact::Topology(topology_reading(&format!("{BROKERS}{text}"), at))
+                Fact::ClusterMetadata(metadata_reading(&format!("{BROKERS}{text}"), at))
             };
             monitor.note(&Observation { at, fact });
         }

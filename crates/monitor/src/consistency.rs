@@ -87,7 +87,7 @@ fn cluster() -> impl Strategy<Value = (String, BTreeSet<i32>)> {
 /// Returns what `tanist whatif` says about a crash of this broker.
 fn crash_forecast(monitor: &Monitor, status: &StatusView, broker: BrokerId) -> FailureForecast {
     let (mut snapshot, policy) = parse("");
-    snapshot.topology = Arc::clone(&monitor.readings.topology.as_ref().unwrap().topology);
+    snapshot.metadata = Arc::clone(&monitor.readings.metadata.as_ref().unwrap().metadata);
     let failures = FreshFailures::of(&status.brokers, &monitor.readings);
     let cluster = ClusterSnapshot::new(snapshot, failures, &monitor.readings, &policy, 0);
     let question = WhatIf {

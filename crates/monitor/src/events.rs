@@ -13,8 +13,8 @@ use tanist_model::basics::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::basics::input::TopicName;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{ConnectionEvent, TopicSettings};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, PartitionRange};
 use tanist_model::kafka::timeouts::METADATA_DELAY_MAX;
-use tanist_model::kafka::topology::{BrokerState, Partition, PartitionRange, Topology};
 use tanist_model::operator::query::EventFilter;
 use tanist_model::operator::question::NamedPartition;
 use tanist_observe::readings::Readings;
@@ -25,7 +25,8 @@ const DELETED_KEPT_FOR: Duration = Duration::from_hours(1);
 /// The parts of the cluster whose changes are recorded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ClusterState {
-    topology: Arc<Topology>,
+    #[serde(rename = "topology")]
+    metadata: Arc<ClusterMetadata>,
     topic_settings: TopicSettings,
     controller: Option<ControllerId>,
     /// Counted since this node started, so a saved state does not contain them.
@@ -63,7 +64,7 @@ impl LateReadings {
     /// deleted topics out.
     pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState) {
         let now = state.read_at;
-        let topics = &state.topology.topics;
+        let topics = &state.metadata.topics;
         self.deleted.retain(|id, (at, lacking)| {
             if !topics.contains_key(id) {
                 lacking.extend(&state.sources);
@@ -76,14 +77,14 @@ impl LateReadings {
 
         self.missing.retain(|id, _| !topics.contains_key(id));
         let is_new =
-            |id: &TopicId| !last.topology.topics.contains_key(id) && !self.deleted.contains_key(id);
+            |id: &TopicId| !last.metadata.topics.contains_key(id) && !self.deleted.contains_key(id);
         let new_names: BTreeSet<&String> = topics
             .iter()
             .filter(|(id, _)| is_new(id))
             .map(|(_, topic)| &topic.name)
             .collect();
         for (id, topic) in last
-            .topology
+            .metadata
             .topics
             .iter()
             .filter(|(id, _)| !topics.contains_key(id))
@@ -109,23 +110,23 @@ impl LateReadings {
         if self
             .deleted
             .keys()
-            .any(|id| state.topology.topics.contains_key(id))
+            .any(|id| state.metadata.topics.contains_key(id))
         {
-            let topology = Arc::make_mut(&mut state.topology);
-            topology
+            let metadata = Arc::make_mut(&mut state.metadata);
+            metadata
                 .topics
                 .retain(|id, _| !self.deleted.contains_key(id));
-            topology
+            metadata
                 .partitions
                 .retain(|id, _| !self.deleted.contains_key(&id.topic));
         }
 
-        if !Arc::ptr_eq(&state.topology, &last.topology) {
-            self.add_lacking(&mut state.topology, &last.topology);
+        if !Arc::ptr_eq(&state.metadata, &last.metadata) {
+            self.add_lacking(&mut state.metadata, &last.metadata);
         }
     }
 
-    fn add_lacking(&self, topology: &mut Arc<Topology>, last: &Topology) {
+    fn add_lacking(&self, metadata: &mut Arc<ClusterMetadata>, last: &ClusterMetadata) {
         for (id, topic) in last
             .topics
             .iter()
@@ -134,12 +135,12 @@ impl LateReadings {
             let partitions = || last.partitions.range(PartitionId::all_of(*id));
             if partitions()
                 .next_back()
-                .is_some_and(|(newest, _)| !topology.partitions.contains_key(newest))
+                .is_some_and(|(newest, _)| !metadata.partitions.contains_key(newest))
             {
-                let topology = Arc::make_mut(topology);
-                topology.topics.entry(*id).or_insert_with(|| topic.clone());
+                let metadata = Arc::make_mut(metadata);
+                metadata.topics.entry(*id).or_insert_with(|| topic.clone());
                 for (id, partition) in partitions() {
-                    topology
+                    metadata
                         .partitions
                         .entry(*id)
                         .or_insert_with(|| partition.clone());
@@ -161,8 +162,8 @@ pub(super) struct EndedProcesses {
 impl EndedProcesses {
     pub(super) fn note(&mut self, broker: BrokerId, event: ConnectionEvent, readings: &Readings) {
         let is_fenced = readings
-            .topology()
-            .is_some_and(|topology| !topology.is_active(broker));
+            .metadata()
+            .is_some_and(|metadata| !metadata.is_active(broker));
         if event == ConnectionEvent::Refused && is_fenced && self.ended.insert(broker) {
             *self.counts.entry(broker).or_default() += 1;
         } else if event == ConnectionEvent::Opened {
@@ -184,9 +185,9 @@ impl ClusterState {
 impl Monitor {
     /// Returns `None` if the metadata is not known yet.
     pub fn cluster_state(&self) -> Option<ClusterState> {
-        let current = self.readings.topology.as_ref()?;
+        let current = self.readings.metadata.as_ref()?;
         Some(ClusterState {
-            topology: Arc::clone(&current.topology),
+            metadata: Arc::clone(&current.metadata),
             sources: current.sources.clone(),
             read_at: current.confirmed_at,
             topic_settings: Arc::clone(&self.readings.topic_settings),
@@ -197,12 +198,12 @@ impl Monitor {
 
     /// Returns the current state of a partition.
     pub fn partition(&self, name: &NamedPartition) -> Option<&Partition> {
-        let topology = self.readings.topology()?;
-        let (topic, _) = topology
+        let metadata = self.readings.metadata()?;
+        let (topic, _) = metadata
             .topics
             .iter()
             .find(|(_, topic)| topic.name == name.topic)?;
-        topology.partitions.get(&PartitionId {
+        metadata.partitions.get(&PartitionId {
             topic: *topic,
             number: name.number,
         })
@@ -218,8 +219,8 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
         found.push(ClusterChange::Controller { from, to });
     }
 
-    if !Arc::ptr_eq(&before.topology, &after.topology) {
-        found.extend(broker_changes(&before.topology, &after.topology));
+    if !Arc::ptr_eq(&before.metadata, &after.metadata) {
+        found.extend(broker_changes(&before.metadata, &after.metadata));
     }
 
     for (broker, count) in after.ended_processes.iter() {
@@ -229,9 +230,9 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
         }
     }
 
-    if !Arc::ptr_eq(&before.topology, &after.topology) {
-        found.extend(topic_changes(&before.topology, &after.topology));
-        found.extend(partition_changes(&before.topology, &after.topology));
+    if !Arc::ptr_eq(&before.metadata, &after.metadata) {
+        found.extend(topic_changes(&before.metadata, &after.metadata));
+        found.extend(partition_changes(&before.metadata, &after.metadata));
     }
     if !Arc::ptr_eq(&before.topic_settings, &after.topic_settings) {
         found.extend(setting_changes(before, after));
@@ -240,7 +241,7 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
     found
 }
 
-fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
+fn broker_changes(before: &ClusterMetadata, after: &ClusterMetadata) -> Vec<ClusterChange> {
     let mut found = Vec::new();
     let brokers: BTreeSet<BrokerId> = before
         .brokers
@@ -270,10 +271,10 @@ fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
     found
 }
 
-fn topic_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
-    let counts = |topology: &Topology| {
+fn topic_changes(before: &ClusterMetadata, after: &ClusterMetadata) -> Vec<ClusterChange> {
+    let counts = |metadata: &ClusterMetadata| {
         let mut counts: BTreeMap<TopicId, u32> = BTreeMap::new();
-        topology
+        metadata
             .partitions
             .keys()
             .for_each(|id| *counts.entry(id.topic).or_default() += 1);
@@ -312,7 +313,7 @@ fn topic_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
 /// Partitions that changed in the same way.
 type Groups<K> = BTreeMap<K, Vec<PartitionId>>;
 
-fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
+fn partition_changes(before: &ClusterMetadata, after: &ClusterMetadata) -> Vec<ClusterChange> {
     let mut leaders: Groups<(Option<BrokerId>, Option<BrokerId>)> = Groups::new();
     let [mut left_isr, mut joined_isr, mut removed, mut added]: [Groups<BrokerId>; 4] =
         Default::default();
@@ -387,12 +388,12 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
 }
 
 /// Converts a sorted list of partitions.
-fn with_names(topology: &Topology, partitions: &[PartitionId]) -> RangesByTopic {
+fn with_names(metadata: &ClusterMetadata, partitions: &[PartitionId]) -> RangesByTopic {
     let mut named = RangesByTopic::new();
     for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
         let topic = of_topic
             .first()
-            .and_then(|id| topology.topics.get(&id.topic));
+            .and_then(|id| metadata.topics.get(&id.topic));
         let Some(topic) = topic else { continue };
         let runs = of_topic.chunk_by(|one, next| one.number.checked_add(1) == Some(next.number));
         let ranges =
@@ -407,7 +408,7 @@ fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterCh
     let mut found = Vec::new();
     for (id, settings) in after.topic_settings.iter() {
         let (Some(old), Some(topic)) =
-            (before.topic_settings.get(id), after.topology.topics.get(id))
+            (before.topic_settings.get(id), after.metadata.topics.get(id))
         else {
             continue;
         };
@@ -560,7 +561,7 @@ mod tests {
     fn state(text: &str) -> ClusterState {
         let settings = BTreeMap::from([("retention.ms".to_owned(), text.len().to_string())]);
         ClusterState {
-            topology: Arc::clone(&parse(text).0.topology),
+            metadata: Arc::clone(&parse(text).0.metadata),
             topic_settings: Arc::new([(topic(1), settings)].into()),
             controller: Some(ControllerId(9)),
             ended_processes: BTreeMap::new(),
@@ -785,7 +786,7 @@ mod tests {
     }
 
     prop_compose! {
-        /// A topology of up to four partitions. All partitions have replicas on all three brokers.
+        /// Metadata of up to four partitions. All partitions have replicas on all three brokers.
         fn partitions()(
             states in prop::collection::vec(
                 (0..4_i32, prop::sample::subsequence(vec![1, 2, 3], 1..4)),
@@ -817,7 +818,7 @@ mod tests {
                 }
             }
             let partition = |state: &ClusterState, number| {
-                state.topology.partitions.get(&PartitionId { topic: topic(1), number }).cloned()
+                state.metadata.partitions.get(&PartitionId { topic: topic(1), number }).cloned()
             };
             for number in 0..4 {
                 let name = format!("t1-{number}").parse().unwrap();

@@ -35,7 +35,7 @@ use tanist_model::answer::risk::NoOffsetsTopic;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::TopicSettings;
-use tanist_model::kafka::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tanist_model::settings::broker::AUTHORIZER;
 use unread::{Transactions, UnreadEvidence};
 
@@ -120,7 +120,7 @@ pub type TimeAnswers = BTreeMap<PartitionId, Option<(Offset, u64)>>;
 /// What the node knows about the cluster apart from the groups.
 #[derive(Debug, Clone, Default)]
 pub struct GroupContext {
-    pub topology: Arc<Topology>,
+    pub metadata: Arc<ClusterMetadata>,
     topic_settings: TopicSettings,
     response_times: BTreeMap<BrokerId, DurationCounts>,
     shows_all: bool,
@@ -129,7 +129,7 @@ pub struct GroupContext {
 
 impl DescribedGroup {
     /// Returns the partitions that the group reads or has read, with or without a commit.
-    pub fn partitions(&self, topology: &Topology) -> BTreeSet<PartitionId> {
+    pub fn partitions(&self, metadata: &ClusterMetadata) -> BTreeSet<PartitionId> {
         let assigned = self.members.iter().flatten().flat_map(|(_, own)| own);
         let mut partitions: BTreeSet<PartitionId> =
             self.commits.keys().chain(assigned).copied().collect();
@@ -137,7 +137,7 @@ impl DescribedGroup {
             let topics: BTreeSet<TopicId> = partitions.iter().map(|id| id.topic).collect();
             let all = topics
                 .into_iter()
-                .flat_map(|topic| topology.partitions.range(PartitionId::all_of(topic)));
+                .flat_map(|topic| metadata.partitions.range(PartitionId::all_of(topic)));
             partitions.extend(all.map(|(id, _)| *id));
         }
         partitions
@@ -148,7 +148,7 @@ impl GroupContext {
     fn transactions(&self) -> Transactions {
         // Kafka hides both topics from users that may not describe them.
         let exists = |name| {
-            self.topology
+            self.metadata
                 .topics
                 .values()
                 .any(|topic| topic.name == name)
@@ -165,7 +165,7 @@ impl Monitor {
     /// Returns `None` if the metadata is not known yet.
     pub fn group_context(&self) -> Option<GroupContext> {
         Some(GroupContext {
-            topology: Arc::clone(&self.readings.topology.as_ref()?.topology),
+            metadata: Arc::clone(&self.readings.metadata.as_ref()?.metadata),
             topic_settings: Arc::clone(&self.readings.topic_settings),
             response_times: self.response_times.clone(),
             shows_all: self.readings.broker_setting(AUTHORIZER) == Some(""),
@@ -307,7 +307,7 @@ impl GroupMonitor {
         cost: ReadingCost,
     ) -> GroupReport {
         let now = self.now;
-        let topology = &context.topology;
+        let metadata = &context.metadata;
         self.pings.note(&context.response_times, now);
         let kafka = KafkaHealth::new(context, &self.pings, &reading.silent_brokers);
         self.groups
@@ -322,7 +322,7 @@ impl GroupMonitor {
             self.groups
                 .entry(name)
                 .or_default()
-                .note(found, logs, topology, now);
+                .note(found, logs, metadata, now);
         }
 
         let mut views = Vec::new();
@@ -339,9 +339,9 @@ impl GroupMonitor {
         });
 
         self.logs
-            .retain(|id, _| topology.partitions.contains_key(id));
+            .retain(|id, _| metadata.partitions.contains_key(id));
         self.already_searched
-            .retain(|id| topology.partitions.contains_key(id));
+            .retain(|id| metadata.partitions.contains_key(id));
         let log_starts = reading
             .logs
             .iter()
@@ -388,7 +388,13 @@ struct Logs<'a> {
 }
 
 impl Group {
-    fn note(&mut self, found: DescribedGroup, logs: Logs<'_>, topology: &Topology, now: Timestamp) {
+    fn note(
+        &mut self,
+        found: DescribedGroup,
+        logs: Logs<'_>,
+        metadata: &ClusterMetadata,
+        now: Timestamp,
+    ) {
         self.subscribes = found.subscribes;
         self.note_commits(&found, logs, now);
         let assigned = (0_usize..).zip(found.members.iter().flatten());
@@ -398,7 +404,7 @@ impl Group {
         self.positions
             .iter_mut()
             .for_each(|(id, position)| position.owner = owners.get(id).copied());
-        let mut partitions = found.partitions(topology);
+        let mut partitions = found.partitions(metadata);
 
         // If the only consumer of a topic ends before its first commit, Kafka no longer shows that
         // the group reads it.
@@ -407,7 +413,7 @@ impl Group {
             .iter()
             .filter(|(_, partition)| !partition.is_known())
             .map(|(id, _)| *id);
-        partitions.extend(with_records.filter(|id| topology.partitions.contains_key(id)));
+        partitions.extend(with_records.filter(|id| metadata.partitions.contains_key(id)));
         let uncommitted = partitions
             .iter()
             .filter(|id| !found.commits.contains_key(id));

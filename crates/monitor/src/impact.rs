@@ -11,7 +11,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{Timestamp, millis};
 use tanist_model::failover::observation::LOG_END_INTERVAL;
 use tanist_model::kafka::lost_records::brokers_with_lost_records;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_observe::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use tanist_observe::readings::Readings;
 use tanist_observe::tight_throttles::throttle_in_outage;
@@ -30,7 +30,7 @@ const KAFKA_NOTICES_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct StoppedPartitions {
     /// `None` if a partition had stopped before this node read anything.
     since: BTreeMap<PartitionId, Option<Timestamp>>,
-    checked: Option<Arc<Topology>>,
+    checked: Option<Arc<ClusterMetadata>>,
     /// The partitions whose writes waited then, although Kafka's metadata was in order.
     waiting: BTreeSet<PartitionId>,
     /// When this node last knew that clients notice a failure.
@@ -39,7 +39,7 @@ pub(super) struct StoppedPartitions {
 
 impl StoppedPartitions {
     pub(super) fn note(&mut self, readings: &Readings, now: Timestamp) {
-        let Some(topology) = readings.topology.as_ref().map(|current| &current.topology) else {
+        let Some(metadata) = readings.metadata.as_ref().map(|current| &current.metadata) else {
             return;
         };
         if !self.since.is_empty() {
@@ -53,7 +53,7 @@ impl StoppedPartitions {
         let is_same = self
             .checked
             .as_ref()
-            .is_some_and(|checked| Arc::ptr_eq(checked, topology));
+            .is_some_and(|checked| Arc::ptr_eq(checked, metadata));
         if is_same && waiting.keys().eq(&self.waiting) {
             return;
         }
@@ -61,9 +61,9 @@ impl StoppedPartitions {
         self.waiting = waiting.keys().copied().collect();
         let began = self.checked.is_some().then_some(now);
         let failures = FreshFailures::of([], readings);
-        let stopped = topology
+        let stopped = metadata
             .partitions_with_topics()
-            .filter(|row| !failures.outlook(topology, *row).now.accepts_writes());
+            .filter(|row| !failures.outlook(metadata, *row).now.accepts_writes());
         let stopped = stopped.map(|(id, ..)| *id);
         let since = |id: PartitionId| {
             let began = waiting.get(&id).copied().or(began);
@@ -71,7 +71,7 @@ impl StoppedPartitions {
         };
 
         self.since = stopped.map(since).collect();
-        self.checked = Some(Arc::clone(topology));
+        self.checked = Some(Arc::clone(metadata));
     }
 }
 
@@ -100,13 +100,13 @@ impl Monitor {
 
     fn partitions_at_risk(&self, status: &StatusView) -> PartitionsAtRisk {
         let mut at_risk = PartitionsAtRisk::default();
-        let Some(topology) = self.readings.topology() else {
+        let Some(metadata) = self.readings.metadata() else {
             return at_risk;
         };
 
         let failures = FreshFailures::of(&status.brokers, &self.readings);
-        for row in topology.partitions_with_topics() {
-            match (failures.outlook(topology, row).now, row.1.replicas.len()) {
+        for row in metadata.partitions_with_topics() {
+            match (failures.outlook(metadata, row).now, row.1.replicas.len()) {
                 (Availability::AtMinIsr, 1) => at_risk.one_replica += 1,
                 (Availability::AtMinIsr, _) => at_risk.no_copy_to_spare += 1,
                 _ => {}
@@ -119,7 +119,7 @@ impl Monitor {
     /// Returns what clients feel now, the worst first. `status` says which brokers do not answer,
     /// and since when.
     pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
-        let Some(topology) = self.readings.topology() else {
+        let Some(metadata) = self.readings.metadata() else {
             return Vec::new();
         };
 
@@ -149,12 +149,12 @@ impl Monitor {
         let with_lost_records = brokers_with_lost_records(&self.readings.lost_records);
 
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
-        let unhealthy = failures.unhealthy_partitions(topology);
+        let unhealthy = failures.unhealthy_partitions(metadata);
         let throttle_of = |effect: Availability, blame: &Blame| {
             let alike = unhealthy
                 .iter()
                 .filter(|other| other.availability == effect && other.blame == *blame);
-            throttle_in_outage(&failures.throttles, topology, alike)
+            throttle_in_outage(&failures.throttles, metadata, alike)
         };
         for UnhealthyPartition {
             id,
@@ -192,14 +192,14 @@ impl Monitor {
             // If the same followers copy from no leader, the leaders are not the reason.
             if impact.followers.is_disjoint(&failures.culprits.followers) {
                 impact.leaders.extend(
-                    topology
+                    metadata
                         .partitions
                         .get(&id)
                         .and_then(|partition| partition.leader),
                 );
             }
 
-            let name = topology
+            let name = metadata
                 .topics
                 .get(&id.topic)
                 .map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
@@ -288,7 +288,7 @@ fn wall_ms_of(at: Timestamp, now: Timestamp, now_wall_ms: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::note_topology;
+    use crate::tests::note_metadata;
     use tanist_text::render::impact_text;
 
     const BROKERS: &str = "broker b1\nbroker b2\nbroker b3\n";
@@ -299,13 +299,13 @@ mod tests {
         Timestamp(1_000_000 * seconds)
     }
 
-    /// Reads one topology after the other, 10 s apart. Asks 5 s after the last one, with brokers
-    /// that have been silent for some seconds.
-    fn impacts(topologies: &[&str], silent: &[(i32, u64)]) -> Vec<String> {
+    /// Reads one version of the metadata after the other, 10 s apart. Asks 5 s after the last one,
+    /// with brokers that have been silent for some seconds.
+    fn impacts(metadata_views: &[&str], silent: &[(i32, u64)]) -> Vec<String> {
         let mut monitor = Monitor::default();
         let mut now = at(0);
-        for text in topologies {
-            note_topology(&mut monitor, now, &format!("{BROKERS}{text}"));
+        for text in metadata_views {
+            note_metadata(&mut monitor, now, &format!("{BROKERS}{text}"));
             now = now.plus(Duration::from_secs(10));
         }
 
@@ -351,7 +351,7 @@ mod tests {
     fn status_counts_what_the_next_failure_stops_and_calms_down_slowly() {
         let mut monitor = Monitor::default();
         let mut status_after = |seconds, partitions: &str| {
-            note_topology(
+            note_metadata(
                 &mut monitor,
                 at(seconds),
                 &format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1"),
@@ -410,10 +410,10 @@ mod tests {
         let expected = "1 partition of t1 refuses writes with acks=all since 02:46:50 UTC, \
             because b2 and b3 are not in sync with b1. If this lasts, check their disks and the \
             network between them.";
-        let topologies = [
+        let metadata_views = [
             "p0 led b1 of 1,2,3 isr 1,2,3 min 2",
             "p0 led b1 of 1,2,3 isr 1 min 2",
         ];
-        assert_eq!(impacts(&topologies, &[]), [expected]);
+        assert_eq!(impacts(&metadata_views, &[]), [expected]);
     }
 }

@@ -12,7 +12,7 @@ use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::OffsetsReading;
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 use tanist_observe::readings::Readings;
 
 /// The most positions that are kept for one partition. Only partitions with a lagging follower need
@@ -44,12 +44,12 @@ impl LeaderLogs {
     /// Notes the log ends of the partitions that the broker leads. `readings` must already contain
     /// them.
     pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings) {
-        let Some(topology) = readings.topology() else {
+        let Some(metadata) = readings.metadata() else {
             return;
         };
 
         for (id, end) in &reading.log_ends {
-            let Some(partition) = topology
+            let Some(partition) = metadata
                 .partitions
                 .get(id)
                 .filter(|found| found.leader == Some(reading.broker))
@@ -61,8 +61,8 @@ impl LeaderLogs {
             log.forget_before(slowest_follower(id, partition, readings).unwrap_or(end.offset));
         }
 
-        if topology.partitions.len() < self.0.len() {
-            self.0.retain(|id, _| topology.partitions.contains_key(id));
+        if metadata.partitions.len() < self.0.len() {
+            self.0.retain(|id, _| metadata.partitions.contains_key(id));
         }
     }
 

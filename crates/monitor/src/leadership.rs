@@ -10,13 +10,13 @@ impl Monitor {
     /// Returns why the broker leads many more or fewer partitions than the others. `None` if it
     /// does not, or if nothing is known.
     pub fn leadership(&self, broker: BrokerId) -> Option<LeadershipView> {
-        let topology = self.readings.topology()?;
+        let metadata = self.readings.metadata()?;
         let mut led = 0_u32;
         let mut all = 0_u32;
         let mut preferred = 0_u32;
         let mut leads_for = BTreeMap::new();
         let mut led_by = BTreeMap::new();
-        for partition in topology.partitions.values() {
+        for partition in metadata.partitions.values() {
             let (Some(leader), Some(first)) = (partition.leader, partition.replicas.first()) else {
                 continue;
             };
@@ -30,7 +30,7 @@ impl Monitor {
             }
         }
 
-        let mean = all.checked_div(u32::try_from(topology.brokers.len()).unwrap_or(u32::MAX))?;
+        let mean = all.checked_div(u32::try_from(metadata.brokers.len()).unwrap_or(u32::MAX))?;
         let is_usual = led.abs_diff(mean) <= mean / 4 + 1;
         (!is_usual).then_some(LeadershipView {
             broker,
@@ -39,11 +39,11 @@ impl Monitor {
             preferred,
             leads_for,
             led_by,
-            inactive: topology
+            inactive: metadata
                 .brokers
                 .keys()
                 .copied()
-                .filter(|id| !topology.is_active(*id))
+                .filter(|id| !metadata.is_active(*id))
                 .collect(),
         })
     }

@@ -91,11 +91,14 @@ impl Monitor {
             Fact::Connection { broker, event, .. } => {
                 self.ended_processes.note(*broker, *event, &self.readings)
             }
-            Fact::Topology(_) => self.changes.note(&self.readings),
+            Fact::ClusterMetadata(_) => self.changes.note(&self.readings),
             _ => {}
         }
 
-        if matches!(observation.fact, Fact::Topology(_) | Fact::Offsets(_)) {
+        if matches!(
+            observation.fact,
+            Fact::ClusterMetadata(_) | Fact::Offsets(_)
+        ) {
             self.stopped.note(&self.readings, observation.at);
         }
     }

@@ -14,8 +14,8 @@ use tanist_model::answer::replication::{BrokerReplicasView, Lag, PartitionCounts
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::Topology;
 use tanist_observe::partition_health::FreshFailures;
 
 /// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep
@@ -65,7 +65,7 @@ pub struct ReplicationMetrics {
 /// What the metrics of single topics need.
 #[derive(Debug)]
 pub struct TopicMetrics {
-    pub topology: Arc<Topology>,
+    pub metadata: Arc<ClusterMetadata>,
     pub log_ends: PerReplica<LogEnd>,
 }
 
@@ -77,7 +77,7 @@ impl Monitor {
         log_end_age_max: Duration,
         replicas_min: u32,
     ) -> ClusterMetrics {
-        let current = self.readings.topology.as_ref();
+        let current = self.readings.metadata.as_ref();
         let confirmed_at = current
             .map(|current| current.confirmed_at)
             .or(self.started_at);
@@ -97,7 +97,7 @@ impl Monitor {
         let reaches_controller = recent.and_then(|_| self.reaches_controller(now));
         ClusterMetrics {
             replication: recent.map(|current| {
-                self.replication_metrics(&current.topology, now, log_end_age_max, replicas_min)
+                self.replication_metrics(&current.metadata, now, log_end_age_max, replicas_min)
             }),
             changes: self.changes.clone(),
             response_times: self.response_times.clone(),
@@ -115,16 +115,16 @@ impl Monitor {
     /// Returns the newest metadata and log ends, which other tasks can read without locking the
     /// monitor.
     pub fn topic_metrics(&self) -> Option<TopicMetrics> {
-        let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
+        let metadata = Arc::clone(&self.readings.metadata.as_ref()?.metadata);
         Some(TopicMetrics {
-            topology,
+            metadata,
             log_ends: self.readings.log_ends_since(Timestamp(0)),
         })
     }
 
     fn replication_metrics(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         now: Timestamp,
         log_end_age_max: Duration,
         replicas_min: u32,
@@ -136,23 +136,23 @@ impl Monitor {
         let mut metrics = ReplicationMetrics {
             reassignment_idle: self.reassignments.stalled(now, Duration::ZERO).1,
             throttled_topics: self.readings.throttled_topics().count(),
-            metadata_lags: topology
+            metadata_lags: metadata
                 .brokers
                 .keys()
                 .filter_map(|id| Some((*id, self.metadata_log.lag(*id)?)))
                 .collect(),
-            log_dirs: self.log_dirs(topology),
+            log_dirs: self.log_dirs(metadata),
             brokers,
             ..ReplicationMetrics::default()
         };
 
         let rack = |broker: &BrokerId| {
-            topology
+            metadata
                 .brokers
                 .get(broker)
                 .and_then(|registration| registration.rack.as_ref())
         };
-        let has_several_racks = topology
+        let has_several_racks = metadata
             .brokers
             .keys()
             .map(rack)
@@ -162,10 +162,10 @@ impl Monitor {
 
         // These metrics count what Kafka's own ones count.
         let metadata_only = FreshFailures::default();
-        for row @ (_, partition, _) in topology.partitions_with_topics() {
+        for row @ (_, partition, _) in metadata.partitions_with_topics() {
             // The page shows the lag of each broker instead of the number of lagging partitions.
             metrics.partitions.add(
-                &problems(topology, row, &metadata_only, Lag::default()),
+                &problems(metadata, row, &metadata_only, Lag::default()),
                 partition.reassigning,
             );
             let replicas = &partition.replicas;
@@ -186,9 +186,9 @@ impl Monitor {
 
     /// Returns the log directories of all brokers that are in service. The state of others is
     /// unknown.
-    fn log_dirs(&self, topology: &Topology) -> Vec<(BrokerId, LogDirState)> {
+    fn log_dirs(&self, metadata: &ClusterMetadata) -> Vec<(BrokerId, LogDirState)> {
         let in_service = |broker: &BrokerId| {
-            topology
+            metadata
                 .brokers
                 .get(broker)
                 .is_some_and(|known| !known.state.is_out_of_service())

@@ -16,7 +16,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::change::restart::{
     Interruption, KafkaProcess, Restart, RestartPhase, RestartStatus, RestartStep, RestartStop,
 };
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::query::RestartCheck;
 
 /// Tanist asks the active controller several times a second. An older answer says nothing about the
@@ -51,12 +51,12 @@ impl Monitor {
             return OperatorResponse::Refused(RequestRefusal::Restart(RestartRefusal::NotBegun));
         };
 
-        let next = match self.readings.topology() {
+        let next = match self.readings.metadata() {
             _ if restart.status != RestartStatus::Running => None,
-            Some(topology) if self.has_metadata_since(asked_at) => Some(
-                self.unhealthy_part(&restart, topology, status, now, log_end_age_max)
+            Some(metadata) if self.has_metadata_since(asked_at) => Some(
+                self.unhealthy_part(&restart, metadata, status, now, log_end_age_max)
                     .unwrap_or_else(|| {
-                        self.next_step(&restart, topology, status, asked_at, now, log_end_age_max)
+                        self.next_step(&restart, metadata, status, asked_at, now, log_end_age_max)
                     }),
             ),
             _ => return OperatorResponse::Refused(RequestRefusal::NoMetadata),
@@ -69,7 +69,7 @@ impl Monitor {
     fn unhealthy_part(
         &self,
         restart: &Restart,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         status: &StatusView,
         now: Timestamp,
         log_end_age_max: Duration,
@@ -87,7 +87,7 @@ impl Monitor {
         let mut brokers: BTreeSet<BrokerId> = members
             .filter(|broker| fresh.troubles.contains_key(broker))
             .collect();
-        for (id, partition) in &topology.partitions {
+        for (id, partition) in &metadata.partitions {
             brokers.extend(
                 partition
                     .replicas
@@ -142,13 +142,13 @@ impl Monitor {
     fn next_step(
         &self,
         restart: &Restart,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         status: &StatusView,
         asked_at: Timestamp,
         now: Timestamp,
         log_end_age_max: Duration,
     ) -> RestartNext {
-        let next = self.next_processes(restart, topology);
+        let next = self.next_processes(restart, metadata);
         let interruption = restart.options.interruption;
         let interrupts = |objection: &RestartObjection| match objection {
             RestartObjection::NoSpareReplica { .. } => true,
@@ -196,7 +196,11 @@ impl Monitor {
 
     /// Returns one controller, or brokers that share no partition. Controllers come last, and the
     /// active one at the end, so that Kafka elects a new one only once.
-    fn next_processes(&self, restart: &Restart, topology: &Topology) -> BTreeSet<KafkaProcess> {
+    fn next_processes(
+        &self,
+        restart: &Restart,
+        metadata: &ClusterMetadata,
+    ) -> BTreeSet<KafkaProcess> {
         let is_controller = |process: &KafkaProcess| {
             self.readings
                 .voters
@@ -212,7 +216,7 @@ impl Monitor {
         // restarted.
         let indispensable: BTreeSet<BrokerId> = match restart.options.interruption {
             Interruption::Forbidden => {
-                let rows = topology.partitions_with_topics();
+                let rows = metadata.partitions_with_topics();
                 let without_spare =
                     rows.filter(|(_, partition, topic)| !partition.has_spare_replica(*topic));
                 without_spare
@@ -247,7 +251,7 @@ impl Monitor {
                 None if next.is_empty() => return [process].into(),
                 Some(broker) if !neighbours.contains(&broker) => {
                     next.insert(process);
-                    let shared = topology
+                    let shared = metadata
                         .partitions
                         .values()
                         .filter(|partition| partition.replicas.contains(&broker));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tanist_model::answer::advice::{Advice, KafkaTimeout, Problem, Remedy};
 use tanist_model::answer::event::{ClusterChange, ClusterEvent};
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::settings::mode::Mode;
 
 /// After a longer time, the broker had failed.

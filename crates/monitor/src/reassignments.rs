@@ -22,7 +22,7 @@ struct CopyState {
 
 impl Reassignments {
     pub(super) fn note(&mut self, readings: &Readings, at: Timestamp) {
-        let (Some((_, partitions)), Some(current)) = (&readings.reassigning, &readings.topology)
+        let (Some((_, partitions)), Some(current)) = (&readings.reassigning, &readings.metadata)
         else {
             return;
         };
@@ -33,7 +33,7 @@ impl Reassignments {
         let log_ends = readings.log_ends_since(Timestamp(0));
         self.0.retain(|id, _| partitions.contains_key(id));
         for id in partitions.keys() {
-            let Some(partition) = current.topology.partitions.get(id) else {
+            let Some(partition) = current.metadata.partitions.get(id) else {
                 continue;
             };
 

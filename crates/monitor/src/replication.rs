@@ -16,14 +16,16 @@ use tanist_model::answer::status::{BrokerView, StatusView};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::snapshot::BrokerLoad;
-use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topic, Topology};
+use tanist_model::kafka::metadata::{
+    BrokerState, ClusterMetadata, Partition, PartitionWithTopic, Topic,
+};
 use tanist_model::operator::query::{
     PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
 };
 use tanist_model::operator::question::NamedPartition;
 use tanist_observe::forecast::brokers_of;
 use tanist_observe::partition_health::FreshFailures;
-use tanist_observe::readings::CurrentTopology;
+use tanist_observe::readings::CurrentMetadata;
 
 /// The most partitions in one answer. Such an answer has a few hundred kilobytes, so it does not
 /// delay the messages between the nodes.
@@ -58,11 +60,11 @@ impl Monitor {
         now: Timestamp,
         log_end_age_max: Duration,
     ) -> Option<BrokersView> {
-        let current = self.readings.topology.as_ref()?;
+        let current = self.readings.metadata.as_ref()?;
         let lags = self.lags(now, log_end_age_max);
         let mut out_of_sync: BTreeMap<BrokerId, u32> = BTreeMap::new();
         let mut slowest: BTreeMap<BrokerId, (Lag, &PartitionId)> = BTreeMap::new();
-        for (id, partition) in &current.topology.partitions {
+        for (id, partition) in &current.metadata.partitions {
             for replica in &partition.replicas {
                 if !partition.isr.contains(replica) {
                     *out_of_sync.entry(*replica).or_default() += 1;
@@ -80,11 +82,11 @@ impl Monitor {
         }
 
         let partition_name = |id: &PartitionId| {
-            let topic = current.topology.topics.get(&id.topic)?;
+            let topic = current.metadata.topics.get(&id.topic)?;
             Some(format!("{}-{}", topic.name, id.number))
         };
         let view = |(id, load): (&BrokerId, &BrokerLoad)| {
-            let registration = current.topology.brokers.get(id);
+            let registration = current.metadata.brokers.get(id);
             let slowest = slowest.get(id);
             let seen = observed.iter().find(|broker| broker.id == *id);
             BrokerReplicasView {
@@ -132,18 +134,18 @@ impl Monitor {
         now: Timestamp,
         log_end_age_max: Duration,
     ) -> OperatorResponse {
-        let Some(current) = &self.readings.topology else {
+        let Some(current) = &self.readings.metadata else {
             return OperatorResponse::Refused(RequestRefusal::NoMetadata);
         };
 
         if let Some(name) = &query.topic
             && !current
-                .topology
+                .metadata
                 .topics
                 .values()
                 .any(|topic| topic.name == name.text())
         {
-            let similar = current.topology.topics_like(name.text());
+            let similar = current.metadata.topics_like(name.text());
             return OperatorResponse::NotFound(NotFound::Topic {
                 name: name.clone(),
                 similar,
@@ -152,18 +154,18 @@ impl Monitor {
 
         let lags = self.lags(now, log_end_age_max);
         let failures = FreshFailures::of(&status.brokers, &self.readings);
-        let topology = current.topology.as_ref();
+        let metadata = current.metadata.as_ref();
         let stopping = match query
             .filter
             .stops_without
             .clone()
-            .map(|target| brokers_of(&[target].into(), topology))
+            .map(|target| brokers_of(&[target].into(), metadata))
         {
             None => None,
             Some(Ok(brokers)) => {
                 let forecast = self
                     .fresh_failures(status, now, log_end_age_max)
-                    .forecast(topology, &brokers);
+                    .forecast(metadata, &brokers);
                 Some(
                     forecast
                         .offline
@@ -179,7 +181,7 @@ impl Monitor {
             .filter
             .search
             .as_ref()
-            .map(|text| search(text.text(), topology));
+            .map(|text| search(text.text(), metadata));
         let is_wanted = |row: &PartitionRow<'_>| {
             let is_found = |found: &BTreeMap<TopicId, Option<i32>>| {
                 found
@@ -216,11 +218,11 @@ impl Monitor {
             let count = if only.is_some() {
                 1
             } else {
-                topology.partitions_of(*id).count()
+                metadata.partitions_of(*id).count()
             };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             view.found_topics.extend(
-                topology
+                metadata
                     .topics
                     .get(id)
                     .map(|topic| (topic.name.clone(), count)),
@@ -248,9 +250,9 @@ impl Monitor {
 
 /// Returns the topics whose name contains a text, in upper or lower case. If the text ends like
 /// `-7`, it can also mean this partition, whose number is returned with its topic.
-fn search(text: &str, topology: &Topology) -> BTreeMap<TopicId, Option<i32>> {
+fn search(text: &str, metadata: &ClusterMetadata) -> BTreeMap<TopicId, Option<i32>> {
     let text = text.to_ascii_lowercase();
-    let names: Vec<(TopicId, String)> = topology
+    let names: Vec<(TopicId, String)> = metadata
         .topics
         .iter()
         .map(|(id, topic)| (*id, topic.name.to_ascii_lowercase()))
@@ -272,7 +274,7 @@ fn search(text: &str, topology: &Topology) -> BTreeMap<TopicId, Option<i32>> {
                 name.contains(&topic)
             }
         }) {
-            if topology
+            if metadata
                 .partitions
                 .contains_key(&PartitionId { topic: *id, number })
             {
@@ -414,23 +416,23 @@ impl LagReader<'_> {
     /// Returns the partitions after this one, in the order of their IDs.
     fn rows<'b>(
         &self,
-        current: &'b CurrentTopology,
+        current: &'b CurrentMetadata,
         failures: &FreshFailures,
         after: Option<PartitionId>,
     ) -> impl Iterator<Item = PartitionRow<'b>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         current
-            .topology
+            .metadata
             .partitions
             .range((from, Bound::Unbounded))
             .map(|(id, partition)| {
-                let topic = current.topology.topics.get(&id.topic);
+                let topic = current.metadata.topics.get(&id.topic);
                 let lags = partition
                     .replicas
                     .iter()
                     .filter_map(|replica| self.of(id, partition, *replica));
                 let lag = lags.max().unwrap_or_default();
-                let problems = problems(&current.topology, (id, partition, topic), failures, lag);
+                let problems = problems(&current.metadata, (id, partition, topic), failures, lag);
                 PartitionRow {
                     id,
                     partition,
@@ -461,12 +463,12 @@ impl LagReader<'_> {
 }
 
 pub(super) fn problems(
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     row @ (_, partition, topic): PartitionWithTopic<'_>,
     failures: &FreshFailures,
     lag: Lag,
 ) -> Vec<PartitionProblem> {
-    let state = failures.outlook(topology, row).now;
+    let state = failures.outlook(metadata, row).now;
     let knows_min_isr = partition.min_isr(topic).is_some();
     let applies = [
         (
@@ -519,9 +521,9 @@ mod tests {
         seconds: u64,
         end: impl Fn(&PartitionId) -> u64,
     ) {
-        let topology = Arc::clone(&monitor.readings.topology.as_ref().unwrap().topology);
+        let metadata = Arc::clone(&monitor.readings.metadata.as_ref().unwrap().metadata);
         let broker = BrokerId(broker);
-        let hosted = topology
+        let hosted = metadata
             .partitions
             .iter()
             .filter(|(_, partition)| partition.replicas.contains(&broker));

@@ -14,7 +14,7 @@ use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::restart::Interruption;
-use tanist_model::kafka::topology::{NamedPartitions, PartitionWithTopic, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, PartitionWithTopic};
 use tanist_model::operator::query::RestartCheck;
 use tanist_observe::forecast::Consequence;
 use tanist_observe::partition_health::FreshFailures;
@@ -41,7 +41,7 @@ impl Monitor {
     /// Returns whether the metadata of all partitions was read after this time.
     pub fn has_metadata_since(&self, at: Timestamp) -> bool {
         self.readings
-            .topology
+            .metadata
             .as_ref()
             .is_some_and(|current| at <= current.cluster_read_at)
     }
@@ -71,27 +71,27 @@ impl Monitor {
 
         let Some(current) = self
             .readings
-            .topology
+            .metadata
             .as_ref()
             .filter(|current| asked_at <= current.cluster_read_at)
         else {
             let age = self
                 .readings
-                .topology
+                .metadata
                 .as_ref()
                 .map(|current| now.since(current.cluster_read_at));
             return no(RestartObjection::OldMetadata { age });
         };
 
-        let topology = &current.topology;
-        let Some(registration) = topology.brokers.get(&broker) else {
+        let metadata = &current.metadata;
+        let Some(registration) = metadata.brokers.get(&broker) else {
             return no(RestartObjection::UnknownBroker {
-                known: topology.brokers.keys().copied().collect(),
+                known: metadata.brokers.keys().copied().collect(),
             });
         };
 
         let fresh = self.fresh_failures(status, now, log_end_age_max);
-        let effect = restart_effect(broker, topology, &fresh, &self.lags(now, log_end_age_max));
+        let effect = restart_effect(broker, metadata, &fresh, &self.lags(now, log_end_age_max));
         let relieved = effect.relieved.clone();
         let mut reasons = effect.into_objections(check.interruption);
         let is_down = matches!(
@@ -112,7 +112,7 @@ impl Monitor {
                 topics: impact.topics.clone(),
             }));
             let lags = |other: &&BrokerView| {
-                other.id != broker && topology.is_active(other.id) && other.is_lagging()
+                other.id != broker && metadata.is_active(other.id) && other.is_lagging()
             };
             reasons.extend(
                 status
@@ -139,7 +139,7 @@ impl Monitor {
             reasons.extend(hidden.map(RestartObjection::HiddenPartitions));
 
             let throttle =
-                throttle_after_election(&fresh.throttles, topology, |_, partition, member| {
+                throttle_after_election(&fresh.throttles, metadata, |_, partition, member| {
                     partition.leader == Some(broker) || member == broker
                 });
             reasons.extend(throttle.map(RestartObjection::Throttle));
@@ -174,9 +174,9 @@ impl Monitor {
         let lags = self.lags(now, log_end_age_max);
         for (id, partition) in self
             .readings
-            .topology
+            .metadata
             .iter()
-            .flat_map(|current| &current.topology.partitions)
+            .flat_map(|current| &current.metadata.partitions)
         {
             let is_behind = |broker: &&BrokerId| {
                 lags.of(id, partition, **broker)
@@ -261,15 +261,15 @@ fn objection_about(other: &BrokerView, status: &StatusView) -> Option<RestartObj
 
 fn restart_effect(
     broker: BrokerId,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     fresh: &FreshFailures,
     lags: &LagReader<'_>,
 ) -> RestartEffect {
     let mut effect = RestartEffect::default();
-    for row in topology.partitions_with_topics() {
+    for row in metadata.partitions_with_topics() {
         if row.1.isr.contains(&broker) {
             let consequence =
-                fresh.consequence(topology, row, fresh.outlook(topology, row), |failed| {
+                fresh.consequence(metadata, row, fresh.outlook(metadata, row), |failed| {
                     failed == broker
                 });
             effect.note(broker, row, consequence, fresh, lags);

@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::TightThrottle;
 use tanist_model::kafka::login::CertificateExpiry;
-use tanist_model::kafka::topology::{BrokerState, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Topic};
 use tanist_model::operator::query::{FailureTarget, Traffic};
 use tanist_model::settings::topic::CLEANUP_POLICY;
 use tanist_observe::applications::Application;
@@ -22,7 +22,7 @@ use tanist_observe::forecast::{
     Consequence, Forecast, brokers_without_rack, racks, single_brokers, topic_counts,
 };
 use tanist_observe::partition_health::FreshFailures;
-use tanist_observe::readings::{CurrentTopology, Readings};
+use tanist_observe::readings::{CurrentMetadata, Readings};
 use tanist_observe::tight_throttles::throttle_after_election;
 
 /// A copy that waits for a throttle or for a restarting broker continues within minutes.
@@ -52,13 +52,13 @@ impl Monitor {
         now: Timestamp,
         settings: AnswerSettings,
     ) -> Option<RisksView> {
-        let current = self.readings.topology.as_ref()?;
-        let topology = current.topology.as_ref();
+        let current = self.readings.metadata.as_ref()?;
+        let metadata = current.metadata.as_ref();
         let fresh = self.fresh_failures(status, now, settings.log_end_age_max);
-        let by_rack = rack_forecasts(topology, &fresh);
-        let mut risks = partition_risks(topology, &fresh, settings.replicas_min);
-        risks.extend(brokers_without_rack(topology).map(|brokers| Risk::NoRack { brokers }));
-        risks.extend(uneven_racks(topology, &fresh, &by_rack));
+        let by_rack = rack_forecasts(metadata, &fresh);
+        let mut risks = partition_risks(metadata, &fresh, settings.replicas_min);
+        risks.extend(brokers_without_rack(metadata).map(|brokers| Risk::NoRack { brokers }));
+        risks.extend(uneven_racks(metadata, &fresh, &by_rack));
         risks.extend(self.readings.no_offsets_topic().map(Risk::NoOffsetsTopic));
         risks.extend(
             self.readings
@@ -66,32 +66,32 @@ impl Monitor {
                 .map(Risk::HiddenPartitions),
         );
         risks.extend(controller_majority(&self.readings));
-        risks.extend(disks(&self.readings, topology));
+        risks.extend(disks(&self.readings, metadata));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);
 
         if !stalled.is_empty() {
             risks.push(Risk::StalledReassignment {
                 stalled_for,
-                topics: topic_counts(topology, &stalled),
+                topics: topic_counts(metadata, &stalled),
             });
         }
 
-        risks.extend(state_not_compacted(&self.readings, topology));
-        let tight = throttle_after_election(&fresh.throttles, topology, |_, _, _| true);
+        risks.extend(state_not_compacted(&self.readings, metadata));
+        let tight = throttle_after_election(&fresh.throttles, metadata, |_, _, _| true);
         risks.extend(throttle_left_behind(
             &self.readings,
-            topology,
+            metadata,
             tight.as_ref(),
         ));
         risks.extend(tight.map(Risk::TightThrottle));
         risks.extend(uneven_leaders(current));
         risks.sort();
-        let (failures, more_failures) = failures_that_stop_writes(topology, &fresh, by_rack);
+        let (failures, more_failures) = failures_that_stop_writes(metadata, &fresh, by_rack);
         Some(RisksView {
             now_wall_ms: status.now_wall_ms,
             impacts: self.impacts(status, now),
             risks,
-            brokers: topology
+            brokers: metadata
                 .brokers
                 .values()
                 .filter(|broker| broker.state != BrokerState::Unregistered)
@@ -123,20 +123,24 @@ pub fn expiring_certificates(
 
 /// Forecasts the failure of each rack. If all brokers are in one rack, there is no other one to
 /// move replicas to.
-fn rack_forecasts(topology: &Topology, fresh: &FreshFailures) -> BTreeMap<Rack, Forecast> {
-    let racks = racks(topology);
+fn rack_forecasts(metadata: &ClusterMetadata, fresh: &FreshFailures) -> BTreeMap<Rack, Forecast> {
+    let racks = racks(metadata);
     let has_several = racks
         .values()
         .any(|rack| Some(rack) != racks.values().next());
     if has_several {
-        fresh.forecast_each(topology, &racks)
+        fresh.forecast_each(metadata, &racks)
     } else {
         BTreeMap::new()
     }
 }
 
 /// Finds the risks that the leader, the ISR and the replicas of each partition show.
-fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32) -> Vec<Risk> {
+fn partition_risks(
+    metadata: &ClusterMetadata,
+    fresh: &FreshFailures,
+    replicas_min: u32,
+) -> Vec<Risk> {
     let mut at_min_isr = Topics::default();
     let mut out_of_sync = BTreeSet::new();
     let mut internal_one_replica = Topics::default();
@@ -144,14 +148,14 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
     let mut no_spare_replica = Topics::default();
     let mut replicas_needed = BTreeMap::new();
     let mut few_replicas = Topics::default();
-    for row in topology.partitions_with_topics() {
+    for row in metadata.partitions_with_topics() {
         let (id, partition, Some(topic)) = row else {
             continue;
         };
 
         let replicas = partition.replicas.len();
         let has_spare = partition.has_spare_replica(Some(topic));
-        if has_spare && fresh.outlook(topology, row).settled == Availability::AtMinIsr {
+        if has_spare && fresh.outlook(metadata, row).settled == Availability::AtMinIsr {
             at_min_isr.add(topic);
             let missing = partition
                 .replicas
@@ -222,7 +226,7 @@ impl<'a> Topics<'a> {
 
 /// Finds partitions that survive the failure of any broker, but not that of one rack.
 fn uneven_racks(
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     fresh: &FreshFailures,
     by_rack: &BTreeMap<Rack, Forecast>,
 ) -> Vec<Risk> {
@@ -231,22 +235,22 @@ fn uneven_racks(
         let mut one_rack = Topics::default();
         let mut uneven = Topics::default();
         for id in forecast.offline.iter().chain(&forecast.under_min_isr) {
-            let topic = topology.topics.get(&id.topic);
-            let (Some(partition), Some(topic)) = (topology.partitions.get(id), topic) else {
+            let topic = metadata.topics.get(&id.topic);
+            let (Some(partition), Some(topic)) = (metadata.partitions.get(id), topic) else {
                 continue;
             };
 
             let is_in_rack = |broker: &BrokerId| {
-                topology
+                metadata
                     .brokers
                     .get(broker)
                     .is_some_and(|known| known.rack.as_ref() == Some(rack))
             };
             let row = (id, partition, Some(topic));
-            let present = fresh.outlook(topology, row);
+            let present = fresh.outlook(metadata, row);
             // The racks are not the reason if the partition stops only because of a throttle.
             let lacks_replicas = matches!(
-                fresh.consequence(topology, row, present, |broker| is_in_rack(&broker)),
+                fresh.consequence(metadata, row, present, |broker| is_in_rack(&broker)),
                 Consequence::Worse(then) if !then.accepts_writes()
             );
 
@@ -282,12 +286,12 @@ fn controller_majority(readings: &Readings) -> Option<Risk> {
     })
 }
 
-fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
+fn disks(readings: &Readings, metadata: &ClusterMetadata) -> Vec<Risk> {
     let mut risks = Vec::new();
     for (broker, dirs) in readings
         .log_dirs
         .iter()
-        .filter(|(broker, _)| topology.brokers.contains_key(broker))
+        .filter(|(broker, _)| metadata.brokers.contains_key(broker))
     {
         for dir in dirs.dirs() {
             let broker = *broker;
@@ -340,7 +344,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
 
             let fastest = growths.into_iter().max_by_key(|(_, growth)| *growth);
             let fastest = fastest
-                .and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));
+                .and_then(|(id, growth)| Some((metadata.topics.get(&id)?.name.clone(), growth)));
             risks.push(Risk::VolumeFills {
                 broker,
                 within,
@@ -354,9 +358,9 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
     risks
 }
 
-fn state_not_compacted(readings: &Readings, topology: &Topology) -> Option<Risk> {
+fn state_not_compacted(readings: &Readings, metadata: &ClusterMetadata) -> Option<Risk> {
     let mut topics = BTreeSet::new();
-    for (id, topic) in &topology.topics {
+    for (id, topic) in &metadata.topics {
         if Application::of_topic(&topic.name).is_some_and(Application::needs_compaction)
             && let Some(settings) = readings.topic_settings.get(id)
             && settings
@@ -372,13 +376,13 @@ fn state_not_compacted(readings: &Readings, topology: &Topology) -> Option<Risk>
 /// Leaves out the topics of `tight`, which have a worse risk with the same remedy.
 fn throttle_left_behind(
     readings: &Readings,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     tight: Option<&TightThrottle>,
 ) -> Option<Risk> {
     let (_, reassigning) = readings.reassigning.as_ref()?;
     let topics: BTreeSet<String> = readings
         .throttled_topics()
-        .filter_map(|id| Some(topology.topics.get(id)?.name.clone()))
+        .filter_map(|id| Some(metadata.topics.get(id)?.name.clone()))
         .filter(|name| tight.is_none_or(|tight| !tight.topics.contains(name)))
         .collect();
     (reassigning.is_empty() && !topics.is_empty()).then_some(Risk::ThrottleLeftBehind { topics })
@@ -386,9 +390,9 @@ fn throttle_left_behind(
 
 /// Compares the leaders of the brokers. While a broker is down, the others have to lead more than
 /// usual.
-fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
-    let topology = current.topology.as_ref();
-    if topology
+fn uneven_leaders(current: &CurrentMetadata) -> Option<Risk> {
+    let metadata = current.metadata.as_ref();
+    if metadata
         .brokers
         .values()
         .any(|broker| broker.state != BrokerState::Active)
@@ -396,7 +400,7 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
         return None;
     }
 
-    let brokers = u32::try_from(topology.brokers.len()).unwrap_or(u32::MAX);
+    let brokers = u32::try_from(metadata.brokers.len()).unwrap_or(u32::MAX);
     let leaders = current
         .loads
         .iter()
@@ -413,7 +417,7 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
     };
     let (leaders, broker) = leaders.max().filter(|(led, _)| is_uneven(*led))?;
     let mut preferred: BTreeMap<BrokerId, u32> = BTreeMap::new();
-    for first in topology
+    for first in metadata
         .partitions
         .values()
         .filter_map(|partition| partition.replicas.first())
@@ -436,18 +440,18 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
 
 /// Returns the worst failures of single brokers and racks, and how many more stop writes.
 fn failures_that_stop_writes(
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     fresh: &FreshFailures,
     by_rack: BTreeMap<Rack, Forecast>,
 ) -> (Vec<FailureForecast>, u32) {
     let by_broker = fresh
-        .forecast_each(topology, &single_brokers(topology))
+        .forecast_each(metadata, &single_brokers(metadata))
         .into_iter();
     let by_broker = by_broker.map(|(broker, forecast)| (FailureTarget::Broker(broker), forecast));
 
     // The failure of a rack with one broker is the same as that of the broker.
     let brokers_in = |rack: &Rack| {
-        topology
+        metadata
             .brokers
             .values()
             .filter(|broker| broker.rack.as_ref() == Some(rack))
@@ -470,7 +474,7 @@ fn failures_that_stop_writes(
     let listed = failures.into_iter().take(FAILURES_MAX);
     (
         listed
-            .map(|(target, forecast)| forecast.by_topic([target].into(), topology))
+            .map(|(target, forecast)| forecast.by_topic([target].into(), metadata))
             .collect(),
         more,
     )

@@ -9,8 +9,8 @@ use expect_test::{Expect, expect};
 
 use super::{AnswerSettings, Monitor};
 use tanist_failover::fixture::{
-    hidden_payroll_on, log_dir, log_dirs_reading, offsets_reading, partition, topic,
-    topology_reading,
+    hidden_payroll_on, log_dir, log_dirs_reading, metadata_reading, offsets_reading, partition,
+    topic,
 };
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::risk::{Risk, RisksView};
@@ -21,7 +21,7 @@ use tanist_model::failover::observation::{
     Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading,
 };
 use tanist_model::kafka::login::CertificateExpiry;
-use tanist_model::kafka::topology::OngoingReassignment;
+use tanist_model::kafka::metadata::OngoingReassignment;
 use tanist_model::operator::query::Traffic;
 use tanist_text::render::{Style, answer};
 
@@ -33,14 +33,18 @@ fn note(monitor: &mut Monitor, at: Timestamp, fact: Fact) {
     monitor.note(&Observation { at, fact });
 }
 
-pub(super) fn note_topology(monitor: &mut Monitor, at: Timestamp, text: &str) {
-    note(monitor, at, Fact::Topology(topology_reading(text, at)));
+pub(super) fn note_metadata(monitor: &mut Monitor, at: Timestamp, text: &str) {
+    note(
+        monitor,
+        at,
+        Fact::ClusterMetadata(metadata_reading(text, at)),
+    );
 }
 
 /// Returns a monitor that has read this cluster.
 pub(super) fn monitor_at(at: Timestamp, text: &str) -> Monitor {
     let mut monitor = Monitor::default();
-    note_topology(&mut monitor, at, text);
+    note_metadata(&mut monitor, at, text);
     monitor
 }
 
@@ -104,15 +108,15 @@ fn hidden_topic_is_a_risk_until_the_metadata_shows_it() {
     "#]],
     );
 
-    let mut granted = topology_reading(&cluster, START);
-    for topic in Arc::make_mut(&mut granted.topology).topics.values_mut() {
+    let mut granted = metadata_reading(&cluster, START);
+    for topic in Arc::make_mut(&mut granted.metadata).topics.values_mut() {
         topic.name = "payroll".to_owned();
     }
-    note(&mut monitor, START, Fact::Topology(granted));
+    note(&mut monitor, START, Fact::ClusterMetadata(granted));
     assert_eq!(risks(&monitor, START, 3).risks, []);
 
     // The topic is deleted before the log directories are read again.
-    note_topology(&mut monitor, START, &cluster);
+    note_metadata(&mut monitor, START, &cluster);
     assert_eq!(risks(&monitor, START, 3).risks, []);
 }
 
@@ -346,7 +350,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
 
     let id = *monitor
         .readings
-        .topology()
+        .metadata()
         .unwrap()
         .partitions
         .keys()
@@ -415,7 +419,7 @@ fn disk_forecast_needs_the_retention() {
     let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0 led b1 of 1 isr 1 min 1\n"));
     let id = *monitor
         .readings
-        .topology()
+        .metadata()
         .unwrap()
         .partitions
         .keys()
@@ -549,8 +553,8 @@ fn state_of_applications_without_compaction_is_a_risk() {
         ("counter-totals-repartition", "delete", false),
     ] {
         let cluster = format!("{THREE_RACKS}p0 led b1 of 1,2,3 isr 1,2,3 min 2\n");
-        let mut reading = topology_reading(&cluster, START);
-        let topics = &mut Arc::make_mut(&mut reading.topology).topics;
+        let mut reading = metadata_reading(&cluster, START);
+        let topics = &mut Arc::make_mut(&mut reading.metadata).topics;
         topics.get_mut(&topic(1)).unwrap().name = name.to_owned();
         let values = [("cleanup.policy".to_owned(), policy.to_owned())].into();
         let settings = Fact::TopicSettings {
@@ -559,7 +563,7 @@ fn state_of_applications_without_compaction_is_a_risk() {
         };
 
         let mut monitor = Monitor::default();
-        note(&mut monitor, START, Fact::Topology(reading));
+        note(&mut monitor, START, Fact::ClusterMetadata(reading));
         note(&mut monitor, START, settings);
         let view = OperatorResponse::Risks(Box::new(risks(&monitor, START, 3)));
         let text = answer(&view, Style::plain(110));

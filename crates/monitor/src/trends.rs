@@ -17,7 +17,7 @@ use tanist_model::basics::chain::sha256;
 use tanist_model::basics::ids::{BrokerId, Digest, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::LOG_DIRS_INTERVAL_MAX;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::query::TrendQuery;
 use tanist_observe::readings::BrokerLogDirs;
 
@@ -95,9 +95,9 @@ impl Monitor {
     /// Returns what the traffic of the topics is summed from, so that this need not lock the
     /// monitor.
     pub fn traffic_readings(&self) -> Option<TrafficReadings> {
-        let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
+        let metadata = Arc::clone(&self.readings.metadata.as_ref()?.metadata);
         Some(TrafficReadings {
-            topology,
+            metadata,
             log_dirs: self.readings.log_dirs.clone(),
         })
     }
@@ -121,9 +121,9 @@ impl Monitor {
             TrendQuery::Topic(name) => {
                 let mut all = self
                     .readings
-                    .topology()
+                    .metadata()
                     .into_iter()
-                    .flat_map(|topology| &topology.topics);
+                    .flat_map(|metadata| &metadata.topics);
                 let id = all
                     .find(|(_, topic)| topic.name == name.text())
                     .map(|(id, _)| id);
@@ -147,7 +147,7 @@ impl Monitor {
 /// The readings from which the traffic of topics is computed.
 #[derive(Debug)]
 pub struct TrafficReadings {
-    topology: Arc<Topology>,
+    metadata: Arc<ClusterMetadata>,
     log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
 }
 
@@ -156,7 +156,7 @@ impl TrafficReadings {
     /// of its leaders.
     pub fn by_topic(&self, now: Timestamp) -> BTreeMap<TopicId, Option<u64>> {
         let mut traffic: Vec<(TopicId, Option<u64>)> = Vec::new();
-        for (id, partition) in &self.topology.partitions {
+        for (id, partition) in &self.metadata.partitions {
             let rate = partition.leader.map_or(Some(0), |leader| {
                 let dirs = self.log_dirs.get(&leader)?;
                 dirs.has_rates_since(now.minus(RATES_AGE_MAX))

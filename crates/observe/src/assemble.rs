@@ -24,8 +24,8 @@ use tanist_model::failover::observation::{
 use tanist_model::failover::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
 };
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, TRANSACTIONS_TOPIC};
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::{PartitionSet, TRANSACTIONS_TOPIC, Topology};
 
 /// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy
 /// machine.
@@ -62,7 +62,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         .collect();
 
     let readings = inputs.readings;
-    let topology = readings.topology.as_ref();
+    let metadata = readings.metadata.as_ref();
     let controller = readings
         .controller
         .filter(|(_, at)| inputs.now.since(*at) <= METADATA_LAG_AGE_MAX);
@@ -73,17 +73,17 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         controller: controller.map(|(id, _)| id),
         reports,
         voters: inputs.voters.clone(),
-        topology: topology.map_or_else(
-            || Arc::new(Topology::default()),
-            |current| Arc::clone(&current.topology),
+        metadata: metadata.map_or_else(
+            || Arc::new(ClusterMetadata::default()),
+            |current| Arc::clone(&current.metadata),
         ),
-        topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| {
+        metadata_age: truncate_to_ms(metadata.map_or(Duration::MAX, |current| {
             inputs.now.since(current.confirmed_at)
         })),
-        topology_sources: topology
+        metadata_sources: metadata
             .map(|current| current.sources.clone())
             .unwrap_or_default(),
-        topology_scope: topology
+        metadata_scope: metadata
             .map(|current| current.scope.clone())
             .unwrap_or_default(),
         loads: loads(readings),
@@ -148,7 +148,7 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
 
         let mut behind = Vec::new();
         let mut excess_records: u64 = 0;
-        for (id, partition) in &snapshot.topology.partitions {
+        for (id, partition) in &snapshot.metadata.partitions {
             if partition.leader != Some(leader) || partition.isr.len() < 2 {
                 continue;
             }
@@ -196,7 +196,7 @@ fn gaps_without_logs(
             continue;
         }
 
-        for (id, partition) in &snapshot.topology.partitions {
+        for (id, partition) in &snapshot.metadata.partitions {
             if partition.leader == Some(leader)
                 && logs.get(id).is_none()
                 && logs.counted_until(id) >= oldest
@@ -316,7 +316,7 @@ fn has_left_isrs(broker: BrokerId, load: &BrokerLoad, snapshot: &Snapshot) -> bo
     }
 
     let mut in_sync: u32 = 0;
-    for (id, partition) in &snapshot.topology.partitions {
+    for (id, partition) in &snapshot.metadata.partitions {
         if !partition.isr.contains(&broker) {
             continue;
         }
@@ -334,9 +334,9 @@ fn has_left_isrs(broker: BrokerId, load: &BrokerLoad, snapshot: &Snapshot) -> bo
 
 fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
     let mut loads = readings
-        .topology
+        .metadata
         .as_ref()
-        .map(|topology| (*topology.loads).clone())
+        .map(|metadata| (*metadata.loads).clone())
         .unwrap_or_default();
     for (broker, (bytes, bytes_in)) in &readings.disk_usage {
         if let Some(load) = loads.get_mut(broker) {
@@ -348,16 +348,16 @@ fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
 }
 
 fn transaction_log_bytes(readings: &Readings) -> PerReplica<u64> {
-    let Some(current) = &readings.topology else {
+    let Some(current) = &readings.metadata else {
         return PerReplica::default();
     };
-    let mut topics = current.topology.topics.iter();
+    let mut topics = current.metadata.topics.iter();
     let Some((topic, _)) = topics.find(|(_, topic)| topic.name == TRANSACTIONS_TOPIC) else {
         return PerReplica::default();
     };
 
     let mut sizes = Vec::new();
-    for (id, partition) in current.topology.partitions_of(*topic) {
+    for (id, partition) in current.metadata.partitions_of(*topic) {
         for broker in &partition.replicas {
             let dirs = readings.log_dirs.get(broker);
             if let Some(bytes) = dirs.and_then(|dirs| dirs.replica_bytes(&id)) {
@@ -370,9 +370,9 @@ fn transaction_log_bytes(readings: &Readings) -> PerReplica<u64> {
 
 fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet>> {
     let registered = readings
-        .topology
+        .metadata
         .iter()
-        .flat_map(|topology| topology.topology.brokers.keys());
+        .flat_map(|metadata| metadata.metadata.brokers.keys());
     registered
         .filter_map(|broker| match readings.log_dirs.get(broker) {
             Some(dirs) => Some((*broker, Arc::clone(dirs.certain_replicas()?))),
@@ -437,13 +437,13 @@ fn missing(
         }
     }
 
-    if inputs.readings.topology.is_none() || snapshot.topology_age > policy.limits.topology_age_max
+    if inputs.readings.metadata.is_none() || snapshot.metadata_age > policy.limits.metadata_age_max
     {
-        missing.insert(MissingData::Topology);
+        missing.insert(MissingData::ClusterMetadata);
     }
 
     let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
-    for broker in snapshot.topology.brokers.keys() {
+    for broker in snapshot.metadata.brokers.keys() {
         let holds = snapshot
             .loads
             .get(broker)
@@ -456,7 +456,7 @@ fn missing(
         }
     }
 
-    let topics = &snapshot.topology.topics;
+    let topics = &snapshot.metadata.topics;
     if topics.values().any(|topic| topic.min_isr.is_none()) {
         missing.insert(MissingData::MinIsr);
     }

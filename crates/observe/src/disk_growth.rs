@@ -96,13 +96,13 @@ pub fn is_tiered(settings: &BTreeMap<String, String>) -> bool {
 /// without a loss.
 pub fn tiered_topics(readings: &Readings, broker: BrokerId) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    let Some(topology) = readings.topology() else {
+    let Some(metadata) = readings.metadata() else {
         return names;
     };
 
-    for (id, topic) in &topology.topics {
+    for (id, topic) in &metadata.topics {
         if readings.topic_settings.get(id).is_some_and(is_tiered)
-            && topology
+            && metadata
                 .partitions_of(*id)
                 .any(|(_, partition)| partition.replicas.contains(&broker))
         {

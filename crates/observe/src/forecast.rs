@@ -12,7 +12,7 @@ use tanist_model::answer::response::NotFound;
 use tanist_model::answer::risk::FailureForecast;
 use tanist_model::basics::exact::count;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
-use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, PartitionWithTopic};
 use tanist_model::operator::query::FailureTarget;
 
 /// What a failure changes. Partitions whose state stays the same are not included.
@@ -42,7 +42,7 @@ impl FreshFailures {
     /// `present` is the result of [`Self::outlook`]. [`Self::under_throttles`] adds the throttles.
     pub fn consequence(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         row: PartitionWithTopic<'_>,
         present: Outlook,
         fails: impl Fn(BrokerId) -> bool + Copy,
@@ -52,7 +52,7 @@ impl FreshFailures {
             return Consequence::Same(Availability::NoLeader);
         };
 
-        let then = self.settled(topology, row, fails);
+        let then = self.settled(metadata, row, fails);
         let has_leader = fails(leader) || !self.is_unusable(leader);
         if !present.now.accepts_writes()
             && then.accepts_writes()
@@ -133,9 +133,9 @@ impl FreshFailures {
     }
 
     /// Forecasts what changes if all these brokers fail.
-    pub fn forecast(&self, topology: &Topology, failed: &BTreeSet<BrokerId>) -> Forecast {
+    pub fn forecast(&self, metadata: &ClusterMetadata, failed: &BTreeSet<BrokerId>) -> Forecast {
         let together = failed.iter().map(|broker| (*broker, ())).collect();
-        self.forecast_each(topology, &together)
+        self.forecast_each(metadata, &together)
             .remove(&())
             .unwrap_or_default()
     }
@@ -147,7 +147,7 @@ impl FreshFailures {
     /// only for the groups in its ISR, and for those of followers that its leader waits for.
     pub fn forecast_each<G: Ord + Clone>(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         groups: &BTreeMap<BrokerId, G>,
     ) -> BTreeMap<G, Forecast> {
         // Numbers are compared faster than names.
@@ -164,7 +164,7 @@ impl FreshFailures {
 
         let mut forecasts = vec![Forecast::default(); names.len()];
         let mut involved: Vec<usize> = Vec::new();
-        for row in topology.partitions_with_topics() {
+        for row in metadata.partitions_with_topics() {
             let (id, partition, _) = row;
             let awaited = self.not_copying.get(id).into_iter().flatten();
             involved.clear();
@@ -178,13 +178,13 @@ impl FreshFailures {
             involved.sort_unstable();
             involved.dedup();
 
-            let present = self.outlook(topology, row);
+            let present = self.outlook(metadata, row);
             for group in &involved {
                 let Some(forecast) = forecasts.get_mut(*group) else {
                     continue;
                 };
                 let fails = |broker: BrokerId| group_of.get(&broker) == Some(group);
-                let consequence = self.consequence(topology, row, present, fails);
+                let consequence = self.consequence(metadata, row, present, fails);
                 let leader = self.leader_without(partition, fails);
                 forecast.add(*id, self.under_throttles(consequence, row, leader, fails));
             }
@@ -195,8 +195,8 @@ impl FreshFailures {
 }
 
 /// Returns each broker as a group of its own, for [`FreshFailures::forecast_each`].
-pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
-    topology
+pub fn single_brokers(metadata: &ClusterMetadata) -> BTreeMap<BrokerId, BrokerId> {
+    metadata
         .brokers
         .keys()
         .map(|broker| (*broker, *broker))
@@ -204,8 +204,8 @@ pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
 }
 
 /// Returns the rack of each broker that has one, for [`FreshFailures::forecast_each`].
-pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
-    topology
+pub fn racks(metadata: &ClusterMetadata) -> BTreeMap<BrokerId, Rack> {
+    metadata
         .brokers
         .iter()
         .filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?)))
@@ -214,13 +214,13 @@ pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
 
 /// Returns the active brokers that lack a rack although others have one. They can fail together
 /// with any rack. Returns `None` if there are none, also in a cluster that uses no racks.
-pub fn brokers_without_rack(topology: &Topology) -> Option<BTreeSet<BrokerId>> {
-    let uses_racks = topology
+pub fn brokers_without_rack(metadata: &ClusterMetadata) -> Option<BTreeSet<BrokerId>> {
+    let uses_racks = metadata
         .brokers
         .values()
         .any(|broker| broker.rack.is_some());
     // Kafka does not name the rack of every broker that is down.
-    let without: BTreeSet<BrokerId> = topology
+    let without: BTreeSet<BrokerId> = metadata
         .brokers
         .iter()
         .filter(|(_, broker)| broker.rack.is_none() && broker.state == BrokerState::Active)
@@ -232,10 +232,10 @@ pub fn brokers_without_rack(topology: &Topology) -> Option<BTreeSet<BrokerId>> {
 /// Returns these brokers and the brokers in these racks. Errors: one of them does not exist.
 pub fn brokers_of(
     targets: &BTreeSet<FailureTarget>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Result<BTreeSet<BrokerId>, NotFound> {
     let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
-    for (broker, registration) in &topology.brokers {
+    for (broker, registration) in &metadata.brokers {
         members.insert(FailureTarget::Broker(*broker), vec![*broker]);
         if let Some(rack) = &registration.rack {
             members
@@ -261,11 +261,11 @@ pub fn brokers_of(
 }
 
 /// Counts sorted partitions by the names of their topics.
-pub fn topic_counts(topology: &Topology, partitions: &[PartitionId]) -> TopicCounts {
+pub fn topic_counts(metadata: &ClusterMetadata, partitions: &[PartitionId]) -> TopicCounts {
     partitions
         .chunk_by(|one, next| one.topic == next.topic)
         .filter_map(|of_topic| {
-            let topic = topology.topics.get(&of_topic.first()?.topic)?;
+            let topic = metadata.topics.get(&of_topic.first()?.topic)?;
             Some((topic.name.clone(), count(of_topic.len())))
         })
         .collect()
@@ -276,14 +276,14 @@ impl Forecast {
     pub fn by_topic(
         &self,
         failed: BTreeSet<FailureTarget>,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
     ) -> FailureForecast {
         FailureForecast {
             failed,
-            offline: topic_counts(topology, &self.offline),
-            under_min_isr: topic_counts(topology, &self.under_min_isr),
-            at_min_isr: topic_counts(topology, &self.at_min_isr),
-            relieved: topic_counts(topology, &self.relieved),
+            offline: topic_counts(metadata, &self.offline),
+            under_min_isr: topic_counts(metadata, &self.under_min_isr),
+            at_min_isr: topic_counts(metadata, &self.at_min_isr),
+            relieved: topic_counts(metadata, &self.relieved),
         }
     }
 
@@ -316,9 +316,9 @@ mod tests {
     /// Compares the partitions that are offline, under and at min ISR after the failure with
     /// `expected`.
     fn check(partitions: &str, failed: &[i32], expected: [&[i32]; 3]) {
-        let topology = parse(&format!("{RACKS}{partitions}")).0.topology;
+        let metadata = parse(&format!("{RACKS}{partitions}")).0.metadata;
         let forecast = FreshFailures::default()
-            .forecast(&topology, &failed.iter().copied().map(BrokerId).collect());
+            .forecast(&metadata, &failed.iter().copied().map(BrokerId).collect());
         assert_eq!(
             numbers(&forecast),
             expected.map(<[i32]>::to_vec),
@@ -383,13 +383,13 @@ mod tests {
 
     #[test]
     fn groups_are_forecast_as_if_each_failed_alone() {
-        let topology = parse(&format!(
+        let metadata = parse(&format!(
             "{RACKS}p0 led b1 of 1,2,3 isr 1,2,3 min 2\np1 led b2 of 2,3 isr 2,3\n"
         ))
         .0
-        .topology;
+        .metadata;
         let nothing = FreshFailures::default();
-        let by_rack = nothing.forecast_each(&topology, &racks(&topology));
+        let by_rack = nothing.forecast_each(&metadata, &racks(&metadata));
         let by_rack: Vec<_> = by_rack
             .iter()
             .map(|(rack, forecast)| (rack.0.as_str(), numbers(forecast)))
@@ -402,10 +402,10 @@ mod tests {
                 ("b", [vec![1], vec![0], vec![]])
             ]
         );
-        for (broker, alone) in nothing.forecast_each(&topology, &single_brokers(&topology)) {
+        for (broker, alone) in nothing.forecast_each(&metadata, &single_brokers(&metadata)) {
             assert_eq!(
                 alone,
-                nothing.forecast(&topology, &[broker].into()),
+                nothing.forecast(&metadata, &[broker].into()),
                 "{broker}"
             );
         }
@@ -414,14 +414,14 @@ mod tests {
     /// Forecasts the failure of b1 while b2 is down, and while these followers do not copy
     /// partition 0.
     fn check_fresh(partition: &str, down: &[i32], not_copying: &[i32], expected: [usize; 4]) {
-        let topology = parse(&format!("{RACKS}p0 {partition}")).0.topology;
+        let metadata = parse(&format!("{RACKS}p0 {partition}")).0.metadata;
         let brokers = |ids: &[i32]| {
             ids.iter()
                 .copied()
                 .map(BrokerId)
                 .collect::<BTreeSet<BrokerId>>()
         };
-        let id = *topology.partitions.keys().next().unwrap();
+        let id = *metadata.partitions.keys().next().unwrap();
         let stuck = [(id, brokers(not_copying))].into();
         let troubles = down
             .iter()
@@ -438,7 +438,7 @@ mod tests {
             under_min_isr,
             at_min_isr,
             relieved,
-        } = fresh.forecast(&topology, &brokers(&[1]));
+        } = fresh.forecast(&metadata, &brokers(&[1]));
 
         let counts = [offline, under_min_isr, at_min_isr, relieved].map(|list| list.len());
         assert_eq!(
@@ -450,7 +450,7 @@ mod tests {
     #[test]
     fn leader_from_which_nobody_copies_stops_each_partition_that_it_gets() {
         let lines = "p0 led b2 of 2,1,3 isr 1,2,3 min 2\np1 led b1 of 1,2,3 isr 1 elr 2,3 min 2\n";
-        let topology = parse(&format!("{RACKS}{lines}")).0.topology;
+        let metadata = parse(&format!("{RACKS}{lines}")).0.metadata;
         let culprits = ReplicationCulprits {
             leaders: [BrokerId(1)].into(),
             ..ReplicationCulprits::default()
@@ -460,7 +460,7 @@ mod tests {
             ..FreshFailures::default()
         };
 
-        let without = |broker| fresh.forecast(&topology, &[BrokerId(broker)].into());
+        let without = |broker| fresh.forecast(&metadata, &[BrokerId(broker)].into());
         assert_eq!(
             numbers(&without(2)),
             [vec![], vec![0], vec![]],

@@ -29,8 +29,8 @@ use tanist_model::failover::observation::{
     FreshLogEndsReading, LOG_END_INTERVAL, LogEnd, ProbeRequest,
 };
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::{Partition, Topology};
 
 /// A failover waits for a follower for this many of its usual round trips, and for
 /// [`ANSWER_MARGIN`].
@@ -58,7 +58,7 @@ pub struct FreshLogEnds {
     recent_reads: BTreeMap<BrokerId, Timestamp>,
     partitions: BTreeMap<PartitionId, AskedPartition>,
     /// The metadata in which the last search for missing partitions has looked.
-    topology: Arc<Topology>,
+    metadata: Arc<ClusterMetadata>,
     /// Until when a failover waits for each read and follower.
     deadlines: BTreeMap<(u64, BrokerId), Timestamp>,
     waiting_since: Option<Timestamp>,
@@ -99,12 +99,12 @@ impl FreshLogEnds {
         let to_read = self.update_leaders(now, health, snapshot, policy);
         let is_unchanged = to_read.is_empty()
             && self.leaders.len() == leaders_before
-            && (self.leaders.is_empty() || Arc::ptr_eq(&self.topology, &snapshot.topology));
+            && (self.leaders.is_empty() || Arc::ptr_eq(&self.metadata, &snapshot.metadata));
         if is_unchanged {
             return Vec::new();
         }
 
-        self.topology = Arc::clone(&snapshot.topology);
+        self.metadata = Arc::clone(&snapshot.metadata);
         self.answers = None;
         self.partitions.retain(|_, asked| {
             self.leaders.contains_key(&asked.leader) && !to_read.contains(&asked.leader)
@@ -199,7 +199,7 @@ impl FreshLogEnds {
         self.last_read += 1;
 
         let mut by_follower: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
-        for (id, partition) in &self.topology.partitions {
+        for (id, partition) in &self.metadata.partitions {
             let Some(leader) = partition.leader else {
                 continue;
             };
@@ -282,12 +282,12 @@ impl FreshLogEnds {
     ///
     /// The answers must fit the very first snapshot that shows a new epoch, because that one can
     /// already get a plan. With answers of the old epoch, no follower would seem to lag.
-    pub fn answers(&mut self, topology: &Arc<Topology>) -> PerReplica<LogEnd> {
-        if !self.partitions.is_empty() && !Arc::ptr_eq(&self.topology, topology) {
+    pub fn answers(&mut self, metadata: &Arc<ClusterMetadata>) -> PerReplica<LogEnd> {
+        if !self.partitions.is_empty() && !Arc::ptr_eq(&self.metadata, metadata) {
             self.answers = None;
             self.partitions.retain(|id, asked| {
                 let is_recent = self.recent_reads.contains_key(&asked.leader);
-                let partition = topology.partitions.get(id);
+                let partition = metadata.partitions.get(id);
                 partition.is_some_and(|known| asked.follow_epoch(known, is_recent))
             });
         }
@@ -413,7 +413,7 @@ fn busy_partitions_first(
 }
 
 fn may_have_traffic(id: &PartitionId, follower: BrokerId, snapshot: &Snapshot) -> bool {
-    let Some(partition) = snapshot.topology.partitions.get(id) else {
+    let Some(partition) = snapshot.metadata.partitions.get(id) else {
         return false;
     };
 

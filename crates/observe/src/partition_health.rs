@@ -15,7 +15,7 @@ use tanist_model::answer::status::BrokerView;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::pairs;
 use tanist_model::failover::copying::ExhaustedThrottle;
-use tanist_model::kafka::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet, PartitionWithTopic};
 
 /// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges
 /// by the metadata alone.
@@ -139,21 +139,21 @@ impl FreshFailures {
     }
 
     /// Returns all unhealthy partitions. A single replica is healthy as long as it works.
-    pub fn unhealthy_partitions(&self, topology: &Topology) -> Vec<UnhealthyPartition> {
-        topology
+    pub fn unhealthy_partitions(&self, metadata: &ClusterMetadata) -> Vec<UnhealthyPartition> {
+        metadata
             .partitions_with_topics()
-            .filter_map(|row| self.unhealthy_partition(topology, row))
+            .filter_map(|row| self.unhealthy_partition(metadata, row))
             .collect()
     }
 
     /// Returns `None` if the partition is healthy.
     fn unhealthy_partition(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         row: PartitionWithTopic<'_>,
     ) -> Option<UnhealthyPartition> {
         let (id, partition, _) = row;
-        let availability = self.outlook(topology, row).now;
+        let availability = self.outlook(metadata, row).now;
         let has_one_replica = partition.replicas.len() == 1;
         if availability == Availability::Full
             || (availability == Availability::AtMinIsr && has_one_replica)
@@ -167,7 +167,7 @@ impl FreshFailures {
             .copied()
             .filter(|broker| !self.is_in_sync(id, partition, *broker))
             .collect();
-        let blame = self.blame(topology, partition, &missing);
+        let blame = self.blame(metadata, partition, &missing);
         Some(UnhealthyPartition {
             id: *id,
             availability,
@@ -179,8 +179,8 @@ impl FreshFailures {
 
     /// Returns how well a partition serves clients now, and how well it will when Kafka has noticed
     /// these failures and has elected another leader where it can.
-    pub fn outlook(&self, topology: &Topology, row: PartitionWithTopic<'_>) -> Outlook {
-        let settled = self.settled(topology, row, |_| false);
+    pub fn outlook(&self, metadata: &ClusterMetadata, row: PartitionWithTopic<'_>) -> Outlook {
+        let settled = self.settled(metadata, row, |_| false);
         let now = match row.1.leader.map(|leader| self.troubles.get(&leader)) {
             None => Availability::NoLeader,
             Some(Some(
@@ -201,7 +201,7 @@ impl FreshFailures {
     /// brokers for which `fails` is true.
     pub(super) fn settled(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
         (id, partition, topic): PartitionWithTopic<'_>,
         fails: impl Fn(BrokerId) -> bool,
     ) -> Availability {
@@ -216,7 +216,7 @@ impl FreshFailures {
             .elr
             .iter()
             .filter(works)
-            .filter(|broker| topology.is_active(**broker));
+            .filter(|broker| metadata.is_active(**broker));
         let mut successors = partition
             .replicas
             .iter()
@@ -287,8 +287,13 @@ impl FreshFailures {
         })
     }
 
-    fn blame(&self, topology: &Topology, partition: &Partition, missing: &[BrokerId]) -> Blame {
-        let is_down = |broker: &BrokerId| self.is_down(*broker) || !topology.is_active(*broker);
+    fn blame(
+        &self,
+        metadata: &ClusterMetadata,
+        partition: &Partition,
+        missing: &[BrokerId],
+    ) -> Blame {
+        let is_down = |broker: &BrokerId| self.is_down(*broker) || !metadata.is_active(*broker);
         let mut blame = Blame::default();
         match partition.leader {
             // Only a broker with all records can lead again. If Kafka knows none, any of them may
@@ -344,10 +349,10 @@ pub(super) fn availability_with(
 /// Kafka gives all partitions of a topic the same number of replicas, so these have lost some.
 /// Leaves out topics that somebody is reassigning, because that takes one partition after the
 /// other.
-pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeSet<PartitionId> {
-    let mut lost = partitions_with_fewer_replicas(topology);
+pub fn partitions_with_lost_replicas(metadata: &ClusterMetadata) -> BTreeSet<PartitionId> {
+    let mut lost = partitions_with_fewer_replicas(metadata);
     if !lost.is_empty() {
-        let reassigning: BTreeSet<TopicId> = topology
+        let reassigning: BTreeSet<TopicId> = metadata
             .partitions
             .iter()
             .filter(|(_, partition)| partition.reassigning)
@@ -361,16 +366,16 @@ pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeSet<PartitionI
 /// Returns for each broker the partitions that have lost their replica on it. `before` are the
 /// replicas from before an incident.
 pub fn lost_replicas_by_broker<'a>(
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
 ) -> BTreeMap<BrokerId, PartitionSet> {
     let mut lost: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
     for (id, before) in before {
-        if !has_only_some_of(before, id, topology) {
+        if !has_only_some_of(before, id, metadata) {
             continue;
         }
 
-        let now = topology
+        let now = metadata
             .partitions
             .get(id)
             .map(|partition| partition.replicas.as_slice())
@@ -386,8 +391,12 @@ pub fn lost_replicas_by_broker<'a>(
 }
 
 /// Returns whether a partition lacks some of these replicas, and has no others instead.
-pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topology) -> bool {
-    topology.partitions.get(id).is_some_and(|partition| {
+pub fn has_only_some_of(
+    replicas: &[BrokerId],
+    id: &PartitionId,
+    metadata: &ClusterMetadata,
+) -> bool {
+    metadata.partitions.get(id).is_some_and(|partition| {
         partition.replicas.len() < replicas.len()
             && partition
                 .replicas
@@ -397,9 +406,9 @@ pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topo
 }
 
 /// Returns the partitions with fewer replicas than most of their topic.
-fn partitions_with_fewer_replicas(topology: &Topology) -> BTreeSet<PartitionId> {
+fn partitions_with_fewer_replicas(metadata: &ClusterMetadata) -> BTreeSet<PartitionId> {
     let mut counts: BTreeMap<TopicId, BTreeMap<usize, u32>> = BTreeMap::new();
-    for (id, partition) in &topology.partitions {
+    for (id, partition) in &metadata.partitions {
         let partitions = counts
             .entry(id.topic)
             .or_default()
@@ -414,7 +423,7 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> BTreeSet<PartitionId> 
     }
 
     let mut fewer = BTreeSet::new();
-    for (id, partition) in &topology.partitions {
+    for (id, partition) in &metadata.partitions {
         if let Some(usual) = counts.get(&id.topic).and_then(usual_replica_count)
             && partition.replicas.len() < usual
         {
@@ -433,8 +442,8 @@ fn usual_replica_count(partitions_by_count: &BTreeMap<usize, u32>) -> Option<usi
 }
 
 /// Returns whether all replicas on a broker are in sync.
-pub fn is_in_sync(broker: BrokerId, topology: &Topology) -> bool {
-    !topology.partitions.values().any(|partition| {
+pub fn is_in_sync(broker: BrokerId, metadata: &ClusterMetadata) -> bool {
+    !metadata.partitions.values().any(|partition| {
         partition.replicas.contains(&broker)
             && !partition.isr.contains(&broker)
             && !partition.reassigning
@@ -451,7 +460,7 @@ mod tests {
         let health = |line: &str| {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{line}\n"));
             FreshFailures::default()
-                .unhealthy_partitions(&snapshot.topology)
+                .unhealthy_partitions(&snapshot.metadata)
                 .first()
                 .map(|found| (found.availability, found.missing.clone()))
         };
@@ -486,7 +495,7 @@ mod tests {
     fn partition_with_fewer_replicas_than_others_of_its_topic_has_lost_some() {
         let lost = |lines: &str| {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{lines}\n"));
-            let lost = partitions_with_lost_replicas(&snapshot.topology);
+            let lost = partitions_with_lost_replicas(&snapshot.metadata);
             lost.into_iter().map(|id| id.number).collect::<Vec<_>>()
         };
         let three = "p0..p1 led b1 of 1,2,3 isr 1,2,3\n";
@@ -513,10 +522,10 @@ mod tests {
     #[test]
     fn partition_with_only_some_of_its_earlier_replicas_has_lost_the_others() {
         let (snapshot, _) = parse("broker b1\nbroker b2\nbroker b3\np0 led b2 of 2,3 isr 2,3\n");
-        let id = snapshot.topology.partitions.keys().next().unwrap();
+        let id = snapshot.metadata.partitions.keys().next().unwrap();
         let lost = |before: &[i32]| {
             let before: Vec<BrokerId> = before.iter().copied().map(BrokerId).collect();
-            lost_replicas_by_broker(&snapshot.topology, [(id, before.as_slice())])
+            lost_replicas_by_broker(&snapshot.metadata, [(id, before.as_slice())])
                 .into_keys()
                 .next()
         };

@@ -33,17 +33,17 @@ use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
-    BrokerSettings, CopiesReading, Fact, LOG_END_INTERVAL, LogDirsReading, LogEnd, Observation,
-    OffsetsReading, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope, TopicSettings,
-    TopologyReading,
+    BrokerSettings, CopiesReading, Fact, LOG_END_INTERVAL, LogDirsReading, LogEnd, MetadataReading,
+    Observation, OffsetsReading, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope,
+    TopicSettings,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
 use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_model::kafka::lost_records::{LeaderEpochEnd, LostRecords};
+use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignment};
 use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
 use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
-use tanist_model::kafka::topology::{NamedPartitions, OngoingReassignment, Topology};
 
 pub use self::answer_times::AnswerTimes;
 pub(super) use self::copying::GrayEvidence;
@@ -68,7 +68,7 @@ const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Readings {
     /// The newest metadata. For each partition, the highest leader epoch so far counts.
-    pub topology: Option<CurrentTopology>,
+    pub metadata: Option<CurrentMetadata>,
     pub log_ends: BTreeMap<BrokerId, BrokerLogEnds>,
     /// The replicas of partitions without a leader.
     pub copies: BTreeMap<BrokerId, CopiesReading>,
@@ -126,8 +126,8 @@ pub struct Readings {
 
 /// The newest metadata, with its sources and its age.
 #[derive(Debug, Clone, PartialEq)]
-pub struct CurrentTopology {
-    pub topology: Arc<Topology>,
+pub struct CurrentMetadata {
+    pub metadata: Arc<ClusterMetadata>,
     /// The brokers that have sent it.
     pub sources: BTreeSet<BrokerId>,
     /// When it was requested.
@@ -142,10 +142,10 @@ pub struct CurrentTopology {
 
 impl Readings {
     /// Returns the newest metadata, or `None` before the first reading.
-    pub fn topology(&self) -> Option<&Topology> {
-        self.topology
+    pub fn metadata(&self) -> Option<&ClusterMetadata> {
+        self.metadata
             .as_ref()
-            .map(|current| current.topology.as_ref())
+            .map(|current| current.metadata.as_ref())
     }
 
     /// Returns the log ends of all brokers that were requested at `oldest` or later.
@@ -200,9 +200,9 @@ impl Readings {
 
     /// Returns the Kafka release of each broker of the cluster that has answered this node.
     pub fn broker_releases(&self) -> impl Iterator<Item = KafkaRelease> {
-        self.topology()
+        self.metadata()
             .into_iter()
-            .flat_map(|topology| topology.brokers.keys())
+            .flat_map(|metadata| metadata.brokers.keys())
             .filter_map(|broker| self.releases.get(broker).copied())
     }
 
@@ -216,9 +216,9 @@ impl Readings {
         let mut compared = Vec::new();
         for &(name, ms) in recommended {
             let values = self
-                .topology()
+                .metadata()
                 .into_iter()
-                .flat_map(|topology| topology.brokers.keys())
+                .flat_map(|metadata| metadata.brokers.keys())
                 .map(|broker| (*broker, value(*broker, name)));
             compared.push(BrokerTimeout::compare((name, ms), values));
         }
@@ -228,12 +228,12 @@ impl Readings {
     /// Returns the problem if there are too few brokers to create `__consumer_offsets`. Also `None`
     /// while the metadata or the topic's replication factor is unknown.
     pub fn no_offsets_topic(&self) -> Option<NoOffsetsTopic> {
-        let topology = self.topology()?;
-        let topics = topology.topics.values().map(|topic| topic.name.as_str());
+        let metadata = self.metadata()?;
+        let topics = metadata.topics.values().map(|topic| topic.name.as_str());
         NoOffsetsTopic::find(
             topics,
             self.broker_setting(NoOffsetsTopic::SETTING)?,
-            topology.brokers.len(),
+            metadata.brokers.len(),
         )
     }
 
@@ -265,7 +265,7 @@ impl Readings {
 
     fn store(&mut self, observation: &Observation) {
         match &observation.fact {
-            Fact::Topology(reading) => self.note_topology(reading),
+            Fact::ClusterMetadata(reading) => self.note_metadata(reading),
             Fact::Quorum(reading) => self.note_quorum(reading),
             Fact::Offsets(reading) => self.note_offsets(reading),
             Fact::Sample(reading) => self.note_sample(reading),
@@ -283,9 +283,9 @@ impl Readings {
             }
             Fact::BrokerSettings { broker, settings } => {
                 self.broker_settings.insert(*broker, Arc::clone(settings));
-                if let Some(current) = &self.topology {
+                if let Some(current) = &self.metadata {
                     self.broker_settings
-                        .retain(|broker, _| current.topology.brokers.contains_key(broker));
+                        .retain(|broker, _| current.metadata.brokers.contains_key(broker));
                 }
             }
             Fact::LeaderEpochEnds(reading) => {
@@ -321,10 +321,10 @@ impl Readings {
     ///
     /// If it is older than the newest metadata, only later elections count. The result must not
     /// depend on the order in which two brokers answer.
-    pub fn note_topology(&mut self, reading: &TopologyReading) {
-        let (topology, sources, confirmed_at, scope) = match &self.topology {
+    pub fn note_metadata(&mut self, reading: &MetadataReading) {
+        let (metadata, sources, confirmed_at, scope) = match &self.metadata {
             Some(known) if reading.sent_at < known.confirmed_at => (
-                known.topology.completed_by(&reading.topology),
+                known.metadata.completed_by(&reading.metadata),
                 known.sources.clone(),
                 known.confirmed_at,
                 known.scope.clone(),
@@ -333,8 +333,8 @@ impl Readings {
                 self.probe_errors.remove(&ProbeKind::Metadata);
                 // The answer of a lagging broker must not undo an election that is already known.
                 let completed = match known {
-                    Some(known) => reading.topology.completed_by(&known.topology),
-                    None => Arc::clone(&reading.topology),
+                    Some(known) => reading.metadata.completed_by(&known.metadata),
+                    None => Arc::clone(&reading.metadata),
                 };
                 (
                     completed,
@@ -345,48 +345,48 @@ impl Readings {
             }
         };
 
-        let loads = match &self.topology {
-            Some(current) if Arc::ptr_eq(&current.topology, &topology) => {
+        let loads = match &self.metadata {
+            Some(current) if Arc::ptr_eq(&current.metadata, &metadata) => {
                 Arc::clone(&current.loads)
             }
-            _ => Arc::new(broker_loads(&topology)),
+            _ => Arc::new(broker_loads(&metadata)),
         };
 
         for hidden in self.hidden.values_mut().filter(|hidden| !hidden.is_empty()) {
-            for topic in topology.topics.values() {
+            for topic in metadata.topics.values() {
                 hidden.remove(&topic.name);
             }
         }
 
-        self.note_elections(&topology);
-        self.note_inherited_waits(&topology, confirmed_at);
+        self.note_elections(&metadata);
+        self.note_inherited_waits(&metadata, confirmed_at);
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
         self.copies.retain(|broker, _| loads.contains_key(broker));
         for (leader, writes) in &mut self.waiting_writes {
-            writes.retain_led(*leader, &topology);
+            writes.retain_led(*leader, &metadata);
         }
         self.unfenced_at
-            .retain(|broker, _| topology.is_active(*broker));
+            .retain(|broker, _| metadata.is_active(*broker));
 
-        if let Some(before) = &self.topology {
-            if !Arc::ptr_eq(&before.topology, &topology) {
-                self.last_isrs.note(&before.topology, &topology);
+        if let Some(before) = &self.metadata {
+            if !Arc::ptr_eq(&before.metadata, &metadata) {
+                self.last_isrs.note(&before.metadata, &metadata);
             }
 
-            for &broker in topology.brokers.keys() {
-                if topology.is_active(broker) && !before.topology.is_active(broker) {
+            for &broker in metadata.brokers.keys() {
+                if metadata.is_active(broker) && !before.metadata.is_active(broker) {
                     self.unfenced_at.insert(broker, confirmed_at);
                 }
             }
         }
 
-        let cluster_read_at = match &self.topology {
+        let cluster_read_at = match &self.metadata {
             // Of an older reading, only the elections count, so it confirms nothing.
             Some(known) if scope != ReadScope::Cluster => known.cluster_read_at,
             _ => confirmed_at,
         };
-        let before = self.topology.replace(CurrentTopology {
-            topology,
+        let before = self.metadata.replace(CurrentMetadata {
+            metadata,
             sources,
             confirmed_at,
             scope,
@@ -394,7 +394,7 @@ impl Readings {
             loads,
         });
         if let Some(before) = before {
-            self.note_throttled_copies(&before.topology, confirmed_at);
+            self.note_throttled_copies(&before.metadata, confirmed_at);
         }
         self.note_waits();
     }
@@ -438,11 +438,11 @@ impl Readings {
         };
 
         let mut moving: BTreeSet<PartitionId> = listed.keys().copied().collect();
-        if let Some(current) = &self.topology
+        if let Some(current) = &self.metadata
             && current.confirmed_at > *listed_at
         {
             moving.retain(|id| {
-                let partition = current.topology.partitions.get(id);
+                let partition = current.metadata.partitions.get(id);
                 partition.is_some_and(|partition| partition.isr.len() != partition.replicas.len())
             });
         }
@@ -523,19 +523,19 @@ impl Readings {
 
     /// Notes which acknowledged records a leader lacks, and forgets old losses.
     fn note_lost_records(&mut self, reading: &OffsetsReading) {
-        let Some(current) = &self.topology else {
+        let Some(current) = &self.metadata else {
             return;
         };
         if reading.high_watermarks.is_empty() {
             return;
         }
 
-        let lost = self.acknowledged.note(reading, &current.topology);
+        let lost = self.acknowledged.note(reading, &current.metadata);
         self.lost_records.extend(lost);
 
         self.lost_records.retain(|id, loss| {
             let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
-            is_recent && current.topology.partitions.contains_key(id)
+            is_recent && current.metadata.partitions.contains_key(id)
         });
     }
 
@@ -554,7 +554,7 @@ impl Readings {
         let log_ends = self.log_ends.entry(reading.broker).or_default();
         log_ends.note(reading);
 
-        let Some(current) = &self.topology else {
+        let Some(current) = &self.metadata else {
             return;
         };
         let replicas = current
@@ -562,7 +562,7 @@ impl Readings {
             .get(&reading.broker)
             .map_or(0, |load| load.replicas);
         if log_ends.len() > usize::try_from(replicas).unwrap_or(usize::MAX) {
-            log_ends.retain_replicas(reading.broker, &current.topology);
+            log_ends.retain_replicas(reading.broker, &current.metadata);
         }
     }
 
@@ -605,14 +605,14 @@ impl Readings {
 
     /// Returns what in-sync followers lack. `fresh` has further readings of them.
     pub fn gaps(&self, fresh: &PerReplica<LogEnd>) -> PerReplica<Gap> {
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return PerReplica::default();
         };
 
         let mut gaps = Vec::new();
         for (&leader, writes) in &self.waiting_writes {
             for UncopiedRecords { id, .. } in writes.uncopied(leader) {
-                let partition = match topology.partitions.get(&id) {
+                let partition = match metadata.partitions.get(&id) {
                     Some(partition) if partition.leader == Some(leader) => partition,
                     _ => continue,
                 };
@@ -647,15 +647,15 @@ impl Readings {
     ///
     /// With `busy_until`, one of the partitions must have been busy until that time or later.
     pub fn have_writes_stopped(&self, leader: BrokerId, busy_until: Option<Timestamp>) -> bool {
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return false;
         };
 
         let mut logs = Vec::new();
         for &follower in self.log_ends.keys().filter(|broker| **broker != leader) {
             logs.extend(self.replicas_of(follower).filter(|log| {
-                let topic = topology.topics.get(&log.id.topic);
-                let is_copied = topology.partitions.get(&log.id).is_some_and(|partition| {
+                let topic = metadata.topics.get(&log.id.topic);
+                let is_copied = metadata.partitions.get(&log.id).is_some_and(|partition| {
                     partition.leader == Some(leader) && partition.isr.contains(&follower)
                 });
                 is_copied && topic.is_none_or(|topic| !topic.internal)
@@ -691,7 +691,7 @@ impl Readings {
         self.replicas_of(follower)
             .filter(move |replica| replica.has_grown_after(after))
             .filter_map(move |replica| {
-                let partition = self.topology()?.partitions.get(&replica.id)?;
+                let partition = self.metadata()?.partitions.get(&replica.id)?;
                 let leader = partition.leader.filter(|leader| *leader != follower)?;
                 replica
                     .has_copied_after(after, partition)
@@ -710,16 +710,16 @@ impl Readings {
         // Calculated here because log directories are read only every 30 s, but snapshots are taken
         // all the time.
         let growth = self
-            .topology()
-            .and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
+            .metadata()
+            .and_then(|metadata| fresh.led_growth_bytes_per_s(reading.broker, metadata));
         self.disk_usage
             .insert(reading.broker, (fresh.total_replica_bytes(), growth));
-        if let Some(current) = &self.topology {
+        if let Some(current) = &self.metadata {
             Arc::make_mut(&mut self.daily_traffic).note(
                 reading.broker,
                 reading.sent_at,
                 &fresh,
-                &current.topology,
+                &current.metadata,
             );
         }
 
@@ -767,8 +767,8 @@ impl Readings {
         ] {
             let known = Arc::make_mut(known);
             known.extend(fresh.iter().map(|(topic, values)| (*topic, values.clone())));
-            if let Some(current) = &self.topology {
-                known.retain(|topic, _| current.topology.topics.contains_key(topic));
+            if let Some(current) = &self.metadata {
+                known.retain(|topic, _| current.metadata.topics.contains_key(topic));
             }
         }
     }
@@ -781,8 +781,8 @@ fn has_throttle(topic_settings: &BTreeMap<String, String>) -> bool {
         .any(|replicas| !replicas.is_empty())
 }
 
-fn is_led_by(id: &PartitionId, broker: BrokerId, topology: &Topology) -> bool {
-    topology
+fn is_led_by(id: &PartitionId, broker: BrokerId, metadata: &ClusterMetadata) -> bool {
+    metadata
         .partitions
         .get(id)
         .is_some_and(|partition| partition.leader == Some(broker))

@@ -27,7 +27,7 @@ pub fn throttled_copies(
     readings: &Readings,
     is_planned: impl Fn(&PartitionId) -> bool,
 ) -> Option<ThrottledCopies> {
-    let topology = readings.topology()?;
+    let metadata = readings.metadata()?;
     // Each broker has one limit as a leader and another one as a follower.
     let mut limits: BTreeMap<(BrokerId, &str), LimitedCopies> = BTreeMap::new();
     for (topic, settings) in readings.topic_settings.iter() {
@@ -36,7 +36,7 @@ pub fn throttled_copies(
             continue;
         }
 
-        for (id, partition) in topology
+        for (id, partition) in metadata
             .partitions_of(*topic)
             .filter(|(id, _)| !is_planned(id))
         {
@@ -54,7 +54,7 @@ pub fn throttled_copies(
                 .iter()
                 .copied()
                 .filter(|broker| !partition.isr.contains(broker))
-                .filter(|broker| topology.is_active(*broker));
+                .filter(|broker| metadata.is_active(*broker));
 
             for follower in behind {
                 let copied = replica_bytes(readings, id, follower);
@@ -141,7 +141,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use tanist_failover::fixture::{log_dirs_reading, partition, topic, topology_reading};
+    use tanist_failover::fixture::{log_dirs_reading, metadata_reading, partition, topic};
     use tanist_model::basics::time::Timestamp;
     use tanist_model::failover::observation::BrokerSettings;
 
@@ -151,7 +151,7 @@ mod tests {
     /// second.
     fn copies(bytes_per_s: &str, replicas: &str, written: u64) -> Option<ThrottledCopies> {
         let mut readings = Readings::default();
-        readings.note_topology(&topology_reading(
+        readings.note_metadata(&metadata_reading(
             "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n",
             Timestamp(1),
         ));

@@ -6,25 +6,25 @@ use super::partition_health::UnhealthyPartition;
 use tanist_model::answer::impact::Availability;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::copying::{ExhaustedThrottle, TightThrottle};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 /// Returns the throttles that would keep members of an ISR from copying from a new leader. Only the
 /// members count for which `matters` is true.
 pub fn throttle_after_election(
     throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     matters: impl Fn(&PartitionId, &Partition, BrokerId) -> bool,
 ) -> Option<TightThrottle> {
     let mut found = None;
     for (&broker, throttle) in throttles {
         for id in throttle.partitions.iter() {
-            if let Some(partition) = topology.partitions.get(&id)
+            if let Some(partition) = metadata.partitions.get(&id)
                 && partition.isr.len() > 1
                 && partition.isr.contains(&broker)
                 && throttle.holds_back(broker, &id, partition)
                 && matters(&id, partition, broker)
             {
-                add(&mut found, broker, throttle, &id, topology);
+                add(&mut found, broker, throttle, &id, metadata);
             }
         }
     }
@@ -38,7 +38,7 @@ pub fn throttle_after_election(
 /// lowered the traffic, and the replicas have to copy what they have missed too.
 pub fn throttle_in_outage<'a>(
     throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     unhealthy: impl IntoIterator<Item = &'a UnhealthyPartition>,
 ) -> Option<TightThrottle> {
     if throttles.is_empty() {
@@ -47,7 +47,7 @@ pub fn throttle_in_outage<'a>(
 
     let mut found = None;
     for stopped in unhealthy {
-        let Some(partition) = topology.partitions.get(&stopped.id) else {
+        let Some(partition) = metadata.partitions.get(&stopped.id) else {
             continue;
         };
         let down = &stopped.blame.down;
@@ -65,7 +65,7 @@ pub fn throttle_in_outage<'a>(
                 && throttle.partitions.contains(&stopped.id)
                 && !may_stay_in_sync
             {
-                add(&mut found, *broker, throttle, &stopped.id, topology);
+                add(&mut found, *broker, throttle, &stopped.id, metadata);
             }
         }
     }
@@ -78,9 +78,9 @@ fn add(
     broker: BrokerId,
     throttle: &ExhaustedThrottle,
     id: &PartitionId,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) {
-    let Some(topic) = topology.topics.get(&id.topic) else {
+    let Some(topic) = metadata.topics.get(&id.topic) else {
         return;
     };
 

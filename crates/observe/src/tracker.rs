@@ -23,7 +23,7 @@ use self::connection::BrokerConnection;
 use self::gray_failures::{BrokerSigns, GrayFailures};
 use self::local_health::LocalHealth;
 use self::metadata_lag::MetadataLagTracker;
-use super::readings::{CurrentTopology, Readings};
+use super::readings::{CurrentMetadata, Readings};
 use tanist_failover::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
 use tanist_model::answer::status::DetectionView;
 use tanist_model::basics::ids::{BrokerId, Listener, NodeId};
@@ -131,8 +131,8 @@ impl BrokerTracker {
                 probe: ProbeKind::Connection | ProbeKind::Ping,
                 error,
             } => self.note_probe_error(at, *broker, *error),
-            Fact::Topology(_) => {
-                self.apply_topology(at);
+            Fact::ClusterMetadata(_) => {
+                self.apply_metadata(at);
                 // This metadata may show that a refused broker has shut down. It may be the last
                 // thing that a decision waits for.
                 report_now |= !self.traffic_checks.is_empty();
@@ -182,10 +182,10 @@ impl BrokerTracker {
     /// Must be called regularly, because silence causes no observation.
     pub fn tick(&mut self, now: Timestamp) -> TrackerUpdate {
         let before = self.current_state(now, AffectedBrokers::All);
-        let topology = self.readings.topology();
+        let metadata = self.readings.metadata();
         for (broker, connection) in &mut self.connections {
             connection.tick(now, &self.policy);
-            if topology.is_some_and(|topology| topology.is_active(*broker)) {
+            if metadata.is_some_and(|metadata| metadata.is_active(*broker)) {
                 connection.note_active(now);
             }
         }
@@ -296,15 +296,15 @@ impl BrokerTracker {
         connection_entry(&mut self.connections, broker, at)
     }
 
-    fn apply_topology(&mut self, at: Timestamp) {
-        let Some(CurrentTopology {
-            topology, loads, ..
-        }) = &self.readings.topology
+    fn apply_metadata(&mut self, at: Timestamp) {
+        let Some(CurrentMetadata {
+            metadata, loads, ..
+        }) = &self.readings.metadata
         else {
             return;
         };
 
-        for broker in topology.brokers.keys() {
+        for broker in metadata.brokers.keys() {
             let connection = connection_entry(&mut self.connections, *broker, at);
             let load = loads.get(broker).copied().unwrap_or_default();
             if load.partitions_led > 0 || load.shared_isrs > 0 {
@@ -317,12 +317,12 @@ impl BrokerTracker {
         // Forget brokers that are neither registered nor in any replica list, unless they still
         // answer.
         self.connections.retain(|broker, connection| {
-            topology.brokers.contains_key(broker)
+            metadata.brokers.contains_key(broker)
                 || connection.reachability() == Reachability::Reachable
         });
 
         for (broker, check) in &mut self.traffic_checks {
-            check.update_led(*broker, topology);
+            check.update_led(*broker, metadata);
         }
     }
 
@@ -372,7 +372,7 @@ impl BrokerTracker {
     }
 
     fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
-        let mut check = ClientTrafficCheck::new(broker, at, self.readings.topology());
+        let mut check = ClientTrafficCheck::new(broker, at, self.readings.metadata());
         check.note_lags(&self.readings.gaps(&Default::default()));
         self.metadata_lags.became_unreachable(broker, at);
         let excluded = self.brokers_to_skip(broker);
@@ -384,7 +384,7 @@ impl BrokerTracker {
 
         // Only metadata that is requested from now on shows whether the broker has shut down or
         // crashed.
-        probes.push(ProbeRequest::Topology {
+        probes.push(ProbeRequest::ClusterMetadata {
             excluded,
             attempt: 0,
         });
@@ -491,11 +491,11 @@ impl BrokerTracker {
     }
 
     fn is_out_of_service(&self, broker: BrokerId) -> bool {
-        let Some(topology) = self.readings.topology() else {
+        let Some(metadata) = self.readings.metadata() else {
             return false;
         };
 
-        topology
+        metadata
             .brokers
             .get(&broker)
             .is_none_or(|known| known.state.is_out_of_service())

@@ -53,7 +53,7 @@ pub fn build_brief(
         planned_at: Some(snapshot.taken_at),
         statements,
         hindsight: Vec::new(),
-        rule_check: plan_rule_check(plan, &snapshot.topology, policy, wall_ms),
+        rule_check: plan_rule_check(plan, &snapshot.metadata, policy, wall_ms),
         doubts: policy.llm.doubts,
     }
 }
@@ -94,7 +94,7 @@ pub fn hindsight(
         }
     }
 
-    if now.missing.contains(&MissingData::Topology) {
+    if now.missing.contains(&MissingData::ClusterMetadata) {
         statements.push("Tanist has no recent metadata of the cluster.".to_owned());
         return statements;
     }

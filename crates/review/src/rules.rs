@@ -8,7 +8,7 @@ use tanist_model::basics::ids::Actor;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::plan::{Origin, Plan};
 use tanist_model::failover::review::{CheckedPlan, RuleCheck};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_text::render::MINUTE_MS;
 use tanist_text::render::failover::house_rules::{change_description, leader_moves_description};
 
@@ -57,14 +57,14 @@ pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan
 /// [`plan_checked_as`] exempts the plan. `wall_ms` is in milliseconds since 1970 UTC.
 pub(super) fn plan_rule_check(
     plan: &Plan,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     policy: &Policy,
     wall_ms: u64,
 ) -> Option<Box<RuleCheck>> {
     let subject = plan_checked_as(plan, policy)?;
     Some(Box::new(rule_check(
         subject,
-        leader_moves_description(plan, topology),
+        leader_moves_description(plan, metadata),
         policy,
         wall_ms,
     )))
@@ -75,14 +75,14 @@ pub(super) fn plan_rule_check(
 /// UTC.
 pub(super) fn change_rule_check(
     change: &Change,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     policy: &Policy,
     wall_ms: u64,
 ) -> Option<Box<RuleCheck>> {
     let subject = change_checked_as(change, policy)?;
     let check = rule_check(
         subject,
-        change_description(&change.plan, topology),
+        change_description(&change.plan, metadata),
         policy,
         wall_ms,
     );

@@ -16,7 +16,7 @@ use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
 use tanist_model::failover::ruling::Objection;
-use tanist_model::kafka::topology::has_same_brokers;
+use tanist_model::kafka::metadata::has_same_brokers;
 
 use super::{Checks, Scene, Violation};
 
@@ -148,7 +148,7 @@ impl Checks {
                 // The temporary list of another tool's running move is no order to restore.
                 let snapshot = &decision.snapshot;
                 self.pending_undos.retain(|id, (_, order)| {
-                    let partition = snapshot.topology.partitions.get(id);
+                    let partition = snapshot.metadata.partitions.get(id);
                     let is_temporary = self.reassigned_by_others.contains(id)
                         && snapshot.reassigning.contains(id)
                         && partition.is_some_and(|known| known.replicas == *order);

@@ -20,7 +20,7 @@ use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::{DecidedAction, Decision};
 use tanist_model::failover::plan::{Action, Origin, Plan};
-use tanist_model::kafka::topology::has_same_brokers;
+use tanist_model::kafka::metadata::has_same_brokers;
 
 use super::kafka_requests::SentRequest;
 use super::recovery::{is_planned_order, may_remove};

@@ -40,7 +40,7 @@ impl Checks {
             self.count_check("S19");
             for id in choice.partitions.iter() {
                 // After another election, the logs have records of another leader.
-                let planned = snapshot.topology.partitions.get(&id);
+                let planned = snapshot.metadata.partitions.get(&id);
                 if planned.map(|partition| partition.leader_epoch) != truth.leader_epoch(id) {
                     continue;
                 }

@@ -19,7 +19,7 @@ use tanist_model::failover::plan::{ExpectedState, Origin, Plan};
 use tanist_model::failover::review::{self, ProceedReason, Review, ReviewOutcome};
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 use super::{AFTEREFFECTS_MAX, Checks, Scene, Violation};
 
@@ -325,10 +325,10 @@ impl Checks {
             )?;
         }
 
-        self.check_pause_and_topology_age(scene, record, &decision.snapshot)
+        self.check_pause_and_metadata_age(scene, record, &decision.snapshot)
     }
 
-    fn check_pause_and_topology_age(
+    fn check_pause_and_metadata_age(
         &mut self,
         scene: Scene<'_>,
         record: &Record,
@@ -344,8 +344,8 @@ impl Checks {
             )?;
         }
 
-        if snapshot.topology_age > scene.policy.limits.topology_age_max {
-            let what = format!("acts on a topology that is {:?} old", snapshot.topology_age);
+        if snapshot.metadata_age > scene.policy.limits.metadata_age_max {
+            let what = format!("acts on metadata that is {:?} old", snapshot.metadata_age);
             scene.fail("S4", node, what)?;
         }
 
@@ -419,7 +419,7 @@ impl Checks {
         let is_retired = |id: &BrokerId| {
             let mut faults = scene.fault_history.recent(*id, scene.now, AFTEREFFECTS_MAX);
             faults.any(|fault| fault.kind == FaultKind::Terminate)
-                && !snapshot.topology.is_active(*id)
+                && !snapshot.metadata.is_active(*id)
                 && snapshot.loads.get(id).is_none_or(|load| load.replicas == 0)
         };
 
@@ -429,9 +429,9 @@ impl Checks {
             .kafka
             .truth()
             .registered_count()
-            .max(snapshot.topology.brokers.len());
+            .max(snapshot.metadata.brokers.len());
         let ids = snapshot
-            .topology
+            .metadata
             .brokers
             .keys()
             .filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at) && !is_retired(id));
@@ -439,7 +439,7 @@ impl Checks {
         // Brokers that have been gone for long do not count, if Kafka has fenced them or they lead
         // nothing any more.
         let gone = |id: &BrokerId| {
-            let state = snapshot.topology.brokers.get(id).map(|known| known.state);
+            let state = snapshot.metadata.brokers.get(id).map(|known| known.state);
             let observations = snapshot
                 .reports
                 .values()
@@ -465,7 +465,7 @@ impl Checks {
 
         let unreachable: Vec<Option<&Rack>> = ids
             .filter(|id| failure_votes(scene, snapshot, **id, None) >= 2 && !gone(id))
-            .map(|id| snapshot.topology.brokers.get(id)?.rack.as_ref())
+            .map(|id| snapshot.metadata.brokers.get(id)?.rack.as_ref())
             .collect();
 
         if !is_within_blast_radius(&unreachable, all, scene.policy.guard.blast_radius.0) {
@@ -530,7 +530,7 @@ impl Checks {
                 .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
             {
                 // A topic can be deleted while its plan waits for a person.
-                let is_listed = snapshot.topology.partitions.contains_key(&id);
+                let is_listed = snapshot.metadata.partitions.contains_key(&id);
                 if !is_listed && scene.kafka.truth().partition(id).is_none() {
                     continue;
                 }
@@ -538,7 +538,7 @@ impl Checks {
                 self.count_check("7");
                 let target = &one.new_leader;
                 let is_eligible = snapshot
-                    .topology
+                    .metadata
                     .partitions
                     .get(&id)
                     .is_some_and(|partition| {

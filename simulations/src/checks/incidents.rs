@@ -13,7 +13,7 @@ use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 use tanist_model::failover::ruling::Objection;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 use super::expected_findings::{TrioLocalHealth, can_cause};
 use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, Scene, Violation};

@@ -14,7 +14,7 @@ use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::plan::{Action, Move, Origin, Step};
-use tanist_model::kafka::topology::has_same_brokers;
+use tanist_model::kafka::metadata::has_same_brokers;
 
 use super::recovery::{is_planned_order, recovery_and_order};
 use super::{AFTEREFFECTS_MAX, Checks, Scene, SendPermit, Violation};
@@ -353,7 +353,7 @@ fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     let policy = scene.policy;
     let ages = [
-        policy.limits.topology_age_max,
+        policy.limits.metadata_age_max,
         METADATA_LAG_AGE_MAX,
         policy.limits.report_age_max,
         PLAN_VALID_FOR,

@@ -20,7 +20,7 @@ use crate::delays::Delays;
 use crate::event_queue::EventQueue;
 use crate::sim_rng::SimRng;
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// A new metadata log contains some records before the first broker registers. Their exact number
 /// does not matter.
@@ -32,9 +32,9 @@ impl Kafka {
     ///
     /// Replica lists may name unknown brokers. Kafka keeps them, too.
     pub fn new(spec: &ClusterSpec, seed: u64) -> Self {
-        let empty = Arc::new(Topology {
+        let empty = Arc::new(ClusterMetadata {
             cluster: spec.cluster.clone(),
-            ..Topology::default()
+            ..ClusterMetadata::default()
         });
         let controller = Controller {
             process: ProcessState::Running,
@@ -79,7 +79,7 @@ impl Kafka {
             late_failovers: BTreeMap::new(),
             recent_states: super::recent_state::RecentStates::default(),
 
-            topology: Arc::clone(&empty),
+            metadata: Arc::clone(&empty),
             changed_partitions: BTreeSet::new(),
             brokers_or_topics_changed: true,
             connections: BTreeMap::new(),

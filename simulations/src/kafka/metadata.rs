@@ -15,7 +15,7 @@ use super::state::{
 use super::{Kafka, scale, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::{self, BrokerState, Registration, Topology};
+use tanist_model::kafka::metadata::{self, BrokerState, ClusterMetadata, Registration};
 
 /// If more changes wait for a broker that cannot read the log, they are merged.
 const UNAPPLIED_BATCHES_MAX: usize = 64;
@@ -133,7 +133,7 @@ impl Kafka {
     /// time.
     ///
     /// Brokers that read the log have a change within [`timing::METADATA_DELAY`]. The model treats
-    /// this as immediate, because a copy of the topology for each change would be expensive.
+    /// this as immediate, because a copy of the metadata for each change would be expensive.
     /// Brokers before 4.1 need up to 0.5 s, so they get a copy.
     pub(super) fn save_stale_views(&mut self) {
         let delayed = self.version < Version::V4_1;
@@ -147,7 +147,7 @@ impl Kafka {
             return;
         }
 
-        let before = self.topology();
+        let before = self.metadata();
         for broker in self
             .brokers
             .values_mut()
@@ -221,7 +221,7 @@ impl Kafka {
                 if let Some(partition) = self.partitions.get(index.0)
                     && let Some(shown) = view.partitions.get_mut(&partition.id)
                 {
-                    *shown = partition_topology(state);
+                    *shown = partition_metadata(state);
                 }
             }
         }
@@ -329,40 +329,40 @@ impl Kafka {
     }
 
     /// Returns the metadata as clients see it.
-    pub fn topology(&mut self) -> Arc<Topology> {
-        self.update_topology();
-        Arc::clone(&self.topology)
+    pub fn metadata(&mut self) -> Arc<ClusterMetadata> {
+        self.update_metadata();
+        Arc::clone(&self.metadata)
     }
 
-    /// If a caller still holds the topology, it is copied first.
-    fn update_topology(&mut self) {
+    /// If a caller still holds the metadata, it is copied first.
+    fn update_metadata(&mut self) {
         if self.changed_partitions.is_empty() && !self.brokers_or_topics_changed {
             return;
         }
 
-        let brokers = self.topology_registrations();
-        let topics = self.topology_topics();
-        let topology = Arc::make_mut(&mut self.topology);
-        topology.brokers = brokers;
-        topology.topics = topics;
+        let brokers = self.metadata_registrations();
+        let topics = self.metadata_topics();
+        let metadata = Arc::make_mut(&mut self.metadata);
+        metadata.brokers = brokers;
+        metadata.topics = topics;
         for index in std::mem::take(&mut self.changed_partitions) {
             let Some(partition) = self.partitions.get(index.0) else {
                 continue;
             };
             if partition.exists {
-                topology
+                metadata
                     .partitions
-                    .insert(partition.id, partition_topology(&partition.state));
+                    .insert(partition.id, partition_metadata(&partition.state));
             } else {
-                topology.partitions.remove(&partition.id);
+                metadata.partitions.remove(&partition.id);
             }
         }
 
         self.brokers_or_topics_changed = false;
     }
 
-    fn topology_topics(&self) -> BTreeMap<tanist_model::basics::ids::TopicId, topology::Topic> {
-        let shaped = |topic: &super::state::Topic| topology::Topic {
+    fn metadata_topics(&self) -> BTreeMap<tanist_model::basics::ids::TopicId, metadata::Topic> {
+        let shaped = |topic: &super::state::Topic| metadata::Topic {
             name: topic.name.clone(),
             internal: topic.name.starts_with("__"),
             min_isr: Some(topic.min_isr.unwrap_or(self.settings.min_isr)),
@@ -374,7 +374,7 @@ impl Kafka {
             .collect()
     }
 
-    fn topology_registrations(&self) -> BTreeMap<BrokerId, Registration> {
+    fn metadata_registrations(&self) -> BTreeMap<BrokerId, Registration> {
         let mut all: BTreeMap<BrokerId, Registration> = BTreeMap::new();
         for (id, registration) in &self.registrations {
             let state = self.state_for_clients(registration.broker_state());
@@ -441,8 +441,8 @@ impl Broker {
     }
 }
 
-fn partition_topology(state: &PartitionState) -> topology::Partition {
-    topology::Partition {
+fn partition_metadata(state: &PartitionState) -> metadata::Partition {
+    metadata::Partition {
         leader: state.leader,
         leader_epoch: LeaderEpoch(state.leader_epoch.0),
         replicas: state.replicas.clone(),

@@ -21,7 +21,7 @@ use tanist_model::basics::ids::{
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::observation::LogEnd;
 use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
-use tanist_model::kafka::topology::{BrokerState, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Topic};
 
 impl Kafka {
     pub(super) fn process(&self, endpoint: Endpoint) -> ProcessState {
@@ -144,7 +144,7 @@ impl Kafka {
                 self.answer(socket, Reply::LeaderEpochEnds(ends), timing::LOCAL_WORK);
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
-                let view = self.topology_seen_by(id);
+                let view = self.metadata_seen_by(id);
                 self.answer(socket, self.cluster_answer(&view), timing::LOCAL_WORK);
             }
             ClusterRequest::ListOffsets(partitions) => self.list_offsets(socket, id, &partitions),
@@ -245,8 +245,8 @@ impl Kafka {
                 );
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
-                let topology = self.topology();
-                self.answer(socket, self.cluster_answer(&topology), timing::LOCAL_WORK);
+                let metadata = self.metadata();
+                self.answer(socket, self.cluster_answer(&metadata), timing::LOCAL_WORK);
             }
             _ if !active => {
                 self.answer(
@@ -275,7 +275,7 @@ impl Kafka {
         self.schedule_at(arrives, ModelEvent::RequestForwarded(Box::new(forwarded)));
     }
 
-    fn cluster_answer(&self, view: &Topology) -> Answer {
+    fn cluster_answer(&self, view: &ClusterMetadata) -> Answer {
         let includes_fenced = self.version != Version::V3_9;
         let registered =
             view.brokers
@@ -303,8 +303,8 @@ impl Kafka {
         topics: Option<&BTreeSet<TopicId>>,
         after: Option<PartitionId>,
         partitions_max: usize,
-    ) -> Arc<Topology> {
-        let view = self.topology_seen_by(id);
+    ) -> Arc<ClusterMetadata> {
+        let view = self.metadata_seen_by(id);
         let first_topic = after.map_or(Bound::Unbounded, |last| Bound::Included(last.topic));
         let partitions = view
             .topics
@@ -316,7 +316,7 @@ impl Kafka {
             .map(|(partition, state)| (partition, state.clone()))
             .collect();
 
-        let mut answer = Topology {
+        let mut answer = ClusterMetadata {
             cluster: view.cluster.clone(),
             brokers: view.brokers.clone(),
             topics: BTreeMap::new(),
@@ -355,7 +355,7 @@ impl Kafka {
     fn describe_configs(&mut self, socket: Socket, id: BrokerId, topics: usize) {
         let (broker_throttles, topic_throttles) = self.throttles(id);
         let min_isr = self
-            .topology_seen_by(id)
+            .metadata_seen_by(id)
             .topics
             .iter()
             .filter_map(|(id, topic)| Some((*id, topic.min_isr?)))
@@ -376,14 +376,14 @@ impl Kafka {
     }
 
     /// Returns the metadata that a broker uses.
-    pub(super) fn topology_seen_by(&mut self, id: BrokerId) -> Arc<Topology> {
+    pub(super) fn metadata_seen_by(&mut self, id: BrokerId) -> Arc<ClusterMetadata> {
         match self
             .brokers
             .get(&id)
             .and_then(|broker| broker.stale_view.clone())
         {
             Some(view) => view,
-            None => self.topology(),
+            None => self.metadata(),
         }
     }
 

@@ -13,7 +13,7 @@ use super::spec::{Traffic, WriteRate};
 use super::throttle::Quotas;
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Rack, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 
 /// A position in `Kafka::partitions`. It is not reused after the topic has been deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,7 +80,7 @@ pub(super) struct Broker {
     pub(super) unapplied_metadata: VecDeque<Arc<MetadataBatch>>,
     pub(super) busy_until: Timestamp,
     /// The metadata that the broker still uses, if it is outdated.
-    pub(super) stale_view: Option<Arc<Topology>>,
+    pub(super) stale_view: Option<Arc<ClusterMetadata>>,
     pub(super) stale_view_since: Timestamp,
     pub(super) hosted: BTreeSet<PartitionIndex>,
     /// Partitions led by this broker whose ISR it wants to change.

@@ -19,7 +19,7 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::SettingOwner;
-use tanist_model::kafka::topology::{self, BrokerState};
+use tanist_model::kafka::metadata::{self, BrokerState};
 
 /// A read-only view of the cluster's real state, without the delays that clients have.
 #[derive(Debug, Clone, Copy)]
@@ -256,7 +256,7 @@ impl Truth<'_> {
         }
 
         let may_contain_in_view =
-            |seen: &topology::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
+            |seen: &metadata::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
         let mut views = self
             .kafka
             .brokers

@@ -23,7 +23,7 @@ use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::outcome::{NotSentReason, StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Move, Precondition, Step, StepCondition};
-use tanist_model::kafka::topology::has_same_brokers;
+use tanist_model::kafka::metadata::has_same_brokers;
 
 const ONE: BrokerId = BrokerId(1);
 const FOUR: BrokerId = BrokerId(4);
@@ -182,7 +182,7 @@ impl ActuatorTest {
     /// call.
     fn views(&mut self) -> Vec<usize> {
         let views = |event: Event| match event {
-            Event::ReadBack { result: views, .. } => views.topologies.len(),
+            Event::ReadBack { result: views, .. } => views.metadata_views.len(),
             other => panic!("{other:?}"),
         };
         self.actuator

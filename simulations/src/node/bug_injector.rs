@@ -18,7 +18,7 @@ use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::outcome::{OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{Action, Origin, Plan, Step, StepCondition};
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 use tanist_model::settings::alert_level::AlertLevel;
 
 /// Operations that this module starts have IDs from here on.
@@ -393,7 +393,7 @@ fn intent_plan(record: &Record) -> Option<(&Plan, tanist_model::failover::plan::
 /// Returns the settings for the nodes. Some bugs change them.
 pub(super) fn adjust_policy(bug: InjectedBug, mut policy: Policy) -> Policy {
     match bug {
-        InjectedBug::StaleTopology => policy.limits.topology_age_max = Duration::from_secs(86_400),
+        InjectedBug::StaleMetadata => policy.limits.metadata_age_max = Duration::from_secs(86_400),
         InjectedBug::NoReportExpiry => policy.limits.report_age_max = Duration::from_secs(60),
         InjectedBug::IgnoresLocalHealth => policy.limits.abstain_at_health_score = u8::MAX,
         InjectedBug::NoFailback => policy.act.failback_after = Duration::from_secs(86_400),

@@ -532,14 +532,14 @@ impl Player {
     fn ask(&mut self, world: &mut World, request: &RequestBody) -> Option<OperatorResponse> {
         if let RequestBody::Why { question } = request {
             let monitor = world.leader().and_then(|leader| world.monitor(leader));
-            let topology = monitor
+            let metadata = monitor
                 .as_ref()
-                .and_then(|monitor| monitor.with(|monitor| monitor.readings().topology().cloned()));
+                .and_then(|monitor| monitor.with(|monitor| monitor.readings().metadata().cloned()));
             let mut explanation = why(
                 question,
                 &self.records,
                 ReadFrom::START,
-                topology.as_ref(),
+                metadata.as_ref(),
                 DEFAULT_SESSION_TIMEOUT,
             );
             if let Some(monitor) = &monitor {

@@ -61,7 +61,7 @@ fn crash() -> [ExamQuestion; 2] {
     case.pair("crash", "the new leader is not in the ISR", |decision| {
         let choice = &mut decision.plan.as_mut().unwrap().choices[0];
         let chosen = choice.chosen.unwrap();
-        let partitions = &mut Arc::make_mut(&mut decision.snapshot.topology).partitions;
+        let partitions = &mut Arc::make_mut(&mut decision.snapshot.metadata).partitions;
         for id in choice.partitions.iter() {
             let partition = partitions.get_mut(&id).unwrap();
             partition.isr.remove(&chosen);

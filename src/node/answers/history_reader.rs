@@ -27,7 +27,7 @@ use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{ClusterId, NodeId, RecordIndex};
 use tanist_model::basics::moment::Period;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 use tanist_store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
@@ -91,7 +91,7 @@ impl HistoryReader {
     pub(crate) async fn answer(
         &self,
         body: &RequestBody,
-        topology: Option<&Topology>,
+        metadata: Option<&ClusterMetadata>,
         session_timeout: Duration,
     ) -> Option<OperatorResponse> {
         let answered = match body {
@@ -100,7 +100,7 @@ impl HistoryReader {
             RequestBody::AuditExport { from, with_header } => {
                 self.export(*from, *with_header).await
             }
-            RequestBody::Why { question } => self.why(question, topology, session_timeout).await,
+            RequestBody::Why { question } => self.why(question, metadata, session_timeout).await,
             RequestBody::Replay(question) => self.replay(question).await,
             _ => return None,
         };
@@ -227,7 +227,7 @@ impl HistoryReader {
         };
         for earlier in self.entries(query).await? {
             if let Body::Decided(decision) = &earlier.record.body {
-                let topics = decision.snapshot.topology.topics.iter();
+                let topics = decision.snapshot.metadata.topics.iter();
                 entry
                     .topics
                     .extend(topics.map(|(id, topic)| (*id, topic.name.clone())));

@@ -193,7 +193,7 @@ fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
         return unavailable("This node has not caught up with the records of Tanist's leader.");
     }
 
-    if status.missing.contains(&MissingData::Topology)
+    if status.missing.contains(&MissingData::ClusterMetadata)
         && others().any(|node| node.reaches_controller == Some(true))
     {
         return unavailable(
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn blind_node_is_ready_only_if_all_are_blind() {
         let mut status = follower();
-        status.missing.insert(MissingData::Topology);
+        status.missing.insert(MissingData::ClusterMetadata);
         assert!(ready(&status).is_err());
 
         status.nodes[0].reaches_controller = Some(false);

@@ -124,13 +124,13 @@ impl RequestHandler {
         let session_timeout = self
             .monitor
             .with(|monitor| monitor.readings().session_timeout());
-        let topology = self.monitor.with(|monitor| {
-            let current = monitor.readings().topology.as_ref()?;
-            Some(Arc::clone(&current.topology))
+        let metadata = self.monitor.with(|monitor| {
+            let current = monitor.readings().metadata.as_ref()?;
+            Some(Arc::clone(&current.metadata))
         });
         if let Some(answer) = self
             .history_reader
-            .answer(&request.body, topology.as_deref(), session_timeout)
+            .answer(&request.body, metadata.as_deref(), session_timeout)
             .await
         {
             return self.with_leaders(&request, answer).await;
@@ -320,22 +320,22 @@ impl RequestHandler {
             _ => BTreeSet::new(),
         };
 
-        let topology = self.monitor.with(|monitor| {
+        let metadata = self.monitor.with(|monitor| {
             monitor
                 .readings()
-                .topology
+                .metadata
                 .as_ref()
-                .map(|now| now.topology.clone())
+                .map(|now| now.metadata.clone())
         });
         let sentence = sentence.clone();
         let focus = focus.clone();
         let now = self.clock.utc();
 
         let found = tokio::task::spawn_blocking(move || {
-            let topology = topology.unwrap_or_default();
+            let metadata = metadata.unwrap_or_default();
             let names = Names {
                 groups,
-                ..Names::of(&topology)
+                ..Names::of(&metadata)
             };
             let context = Context {
                 names: &names,
@@ -344,7 +344,7 @@ impl RequestHandler {
             };
 
             let mut found = understand(&sentence, context);
-            add_effects(&mut found, &topology);
+            add_effects(&mut found, &metadata);
             found
         });
 

@@ -153,17 +153,17 @@ impl GroupWatch {
         groups: &mut GroupMonitor,
         context: &GroupContext,
     ) -> GroupReport {
-        let topology = &context.topology;
+        let metadata = &context.metadata;
         let more = self
             .reads_all_partitions
-            .then(|| topology.partitions.keys().copied());
-        let reading = reader.read(topology, more.into_iter().flatten()).await;
+            .then(|| metadata.partitions.keys().copied());
+        let reading = reader.read(metadata, more.into_iter().flatten()).await;
         let mut questions = groups.note_logs(&reading, context);
         for _ in 0..SEARCH_STEPS_MAX {
             if questions.is_empty() {
                 break;
             }
-            questions = groups.note_past(&reader.look_up_times(topology, questions).await);
+            questions = groups.note_past(&reader.look_up_times(metadata, questions).await);
         }
 
         // The brokers have answered more pings meanwhile.

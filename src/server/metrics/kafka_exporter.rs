@@ -7,7 +7,7 @@ use std::fmt;
 use super::{MetricsWriter, NO_LABELS};
 use tanist_model::answer::group::GroupPartition;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 use tanist_monitor::TopicMetrics;
 use tanist_monitor::groups::GroupReport;
 
@@ -23,8 +23,8 @@ pub(super) fn write(
     metrics: &TopicMetrics,
     addresses: &BTreeMap<BrokerId, (String, u16)>,
 ) -> fmt::Result {
-    let topology = &metrics.topology;
-    let brokers = topology
+    let metadata = &metrics.metadata;
+    let brokers = metadata
         .brokers
         .iter()
         .filter(|(_, broker)| !broker.state.is_out_of_service());
@@ -47,7 +47,7 @@ pub(super) fn write(
 
     page.gauge("kafka_broker_info", "Always 1", info)?;
     let mut log_ends = metrics.log_ends.sorted_lookup();
-    let rows = topology
+    let rows = metadata
         .partitions_with_topics()
         .filter_map(|(id, partition, topic)| {
             let log_end = partition
@@ -119,7 +119,7 @@ pub(super) fn write_groups(
     report: &GroupReport,
 ) -> fmt::Result {
     let starts = report.log_starts.iter().filter_map(|(id, start)| {
-        let topic = topics.topology.topics.get(&id.topic)?.name.as_str();
+        let topic = topics.metadata.topics.get(&id.topic)?.name.as_str();
         Some((([("topic", topic)], [("partition", id.number)]), start.0))
     });
     page.gauge(

@@ -16,18 +16,18 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading,
-    ReadScope, TopologyReading,
+    Fact, LogDirsReading, LogEnd, MetadataReading, Observation, OffsetsReading, PingOutcome,
+    QuorumReading, ReadScope,
 };
 use tanist_model::fixture::history;
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_monitor::Monitor;
 
 const NOW: Timestamp = Timestamp(100_000_000);
 
 /// b3 is fenced, b2 lags, and p4 and p5 have problems.
-fn topology() -> Topology {
+fn metadata() -> ClusterMetadata {
     let broker = |id, rack: &str, state| {
         (
             BrokerId(id),
@@ -59,7 +59,7 @@ fn topology() -> Topology {
         partition(Some(1), &[1, 2, 3], &[1, 2]),
     ];
     let topic = TopicId([1; 16]);
-    Topology {
+    ClusterMetadata {
         brokers: brokers.into(),
         topics: [(
             topic,
@@ -74,14 +74,14 @@ fn topology() -> Topology {
             .map(|number| PartitionId { topic, number })
             .zip(healthy.into_iter().chain(others))
             .collect(),
-        ..Topology::default()
+        ..ClusterMetadata::default()
     }
 }
 
 fn observations() -> Vec<Fact> {
-    let topology = Arc::new(topology());
+    let metadata = Arc::new(metadata());
     let ends = |broker: i32, ends: &[u64]| {
-        let partitions = topology.partitions.keys().zip(ends);
+        let partitions = metadata.partitions.keys().zip(ends);
         let log_ends = partitions.map(|(id, end)| {
             (
                 *id,
@@ -116,14 +116,14 @@ fn observations() -> Vec<Fact> {
         cordoned: Some(false),
     };
 
-    let topology_reading = TopologyReading {
-        topology: Arc::clone(&topology),
+    let metadata_reading = MetadataReading {
+        metadata: Arc::clone(&metadata),
         sources: [].into(),
         sent_at: NOW,
         scope: ReadScope::Cluster,
     };
     vec![
-        Fact::Topology(topology_reading),
+        Fact::ClusterMetadata(metadata_reading),
         Fact::Offsets(ends(1, &[500])),
         Fact::Offsets(ends(2, &[380])),
         Fact::Quorum(QuorumReading::sample(

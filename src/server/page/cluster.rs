@@ -22,7 +22,7 @@ use tanist_model::answer::status::{BrokerView, NodeView, Quorum, StatusView};
 use tanist_model::basics::ids::{NodeId, Rack};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::Reachability;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::query::{
     FailureTarget, PartitionPage, PartitionProblem, PartitionQuery,
 };

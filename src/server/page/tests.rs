@@ -22,9 +22,9 @@ use tanist_model::change::plan::{ChangePlan, ChangePreview};
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
-    Fact, MetadataLagState, Observation, Reachability, ReadScope, TopologyReading,
+    Fact, MetadataLagState, MetadataReading, Observation, Reachability, ReadScope,
 };
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::people::UserRole;
 use tanist_monitor::{AnswerSettings, SharedMonitor};
@@ -42,21 +42,21 @@ fn rack(broker: i32) -> Option<Rack> {
     Some(Rack(format!("r{}", broker % 3)))
 }
 
-fn topology(topics: i32) -> Topology {
-    let mut topology = Topology::default();
+fn metadata(topics: i32) -> ClusterMetadata {
+    let mut metadata = ClusterMetadata::default();
     for id in 1..=BROKERS {
         let registration = Registration {
             rack: rack(id),
             state: BrokerState::Active,
         };
-        topology.brokers.insert(BrokerId(id), registration);
+        metadata.brokers.insert(BrokerId(id), registration);
     }
 
     for number in 0..topics {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&number.to_be_bytes());
         let topic = TopicId(bytes);
-        topology.topics.insert(
+        metadata.topics.insert(
             topic,
             Topic {
                 name: format!("topic-{number}"),
@@ -88,24 +88,24 @@ fn topology(topics: i32) -> Topology {
                 reassigning: false,
             };
 
-            topology.partitions.insert(partition_id, partition);
+            metadata.partitions.insert(partition_id, partition);
         }
     }
 
-    topology
+    metadata
 }
 
 /// Returns the site of a node that knows this cluster.
-fn site(topology: Topology) -> Site {
-    site_with_finding(topology, None)
+fn site(metadata: ClusterMetadata) -> Site {
+    site_with_finding(metadata, None)
 }
 
 /// All brokers answer, but the nodes have this finding about b1.
-fn site_with_finding(topology: Topology, finding: Option<FindingKind>) -> Site {
+fn site_with_finding(metadata: ClusterMetadata, finding: Option<FindingKind>) -> Site {
     let monitor = SharedMonitor::default();
-    let registered = topology.brokers.clone();
-    let reading = TopologyReading {
-        topology: Arc::new(topology),
+    let registered = metadata.brokers.clone();
+    let reading = MetadataReading {
+        metadata: Arc::new(metadata),
         sources: [].into(),
         sent_at: NOW,
         scope: ReadScope::Cluster,
@@ -113,7 +113,7 @@ fn site_with_finding(topology: Topology, finding: Option<FindingKind>) -> Site {
     monitor.with(|monitor| {
         monitor.note(&Observation {
             at: NOW,
-            fact: Fact::Topology(reading),
+            fact: Fact::ClusterMetadata(reading),
         })
     });
 
@@ -162,7 +162,7 @@ fn site_with_finding(topology: Topology, finding: Option<FindingKind>) -> Site {
 #[tokio::test]
 #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 async fn pages_stay_small_with_200_brokers_and_200_000_partitions() {
-    let site = site(topology(TOPICS));
+    let site = site(metadata(TOPICS));
     let topic = "topic-7".parse().unwrap();
     for screen in [
         Screen::Cluster,
@@ -184,11 +184,11 @@ async fn pages_stay_small_with_200_brokers_and_200_000_partitions() {
 
 #[tokio::test]
 async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
-    let mut topology = topology(1);
-    let partition = topology.partitions.first_entry().unwrap().into_mut();
+    let mut metadata = metadata(1);
+    let partition = metadata.partitions.first_entry().unwrap().into_mut();
     partition.replicas.truncate(1);
     partition.isr = partition.replicas.iter().copied().collect();
-    let site = site(topology);
+    let site = site(metadata);
 
     let Ok(page) = site.show(&Screen::Cluster).await else {
         panic!("the page has no answer")
@@ -212,9 +212,9 @@ async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
 
 #[tokio::test]
 async fn no_rack_is_safe_to_lose_if_a_broker_has_none() {
-    let mut topology = topology(1);
-    topology.brokers.get_mut(&BrokerId(BROKERS)).unwrap().rack = None;
-    let site = site(topology);
+    let mut metadata = metadata(1);
+    metadata.brokers.get_mut(&BrokerId(BROKERS)).unwrap().rack = None;
+    let site = site(metadata);
 
     let cluster = page_at(&site, "/").await;
     assert!(!cluster.contains("Safe to lose"));
@@ -227,7 +227,7 @@ async fn no_rack_is_safe_to_lose_if_a_broker_has_none() {
 #[tokio::test]
 async fn broker_with_a_finding_never_looks_healthy() {
     for &kind in FindingKind::VARIANTS {
-        let site = site_with_finding(topology(1), Some(kind));
+        let site = site_with_finding(metadata(1), Some(kind));
         let label = finding_label(kind);
         let (card, colour) = if kind.needs_failover() {
             ("down", "bad")
@@ -267,22 +267,22 @@ fn headline(page: &str) -> &str {
 /// Returns a cluster with 2,000 partitions. 7 of them refuse writes, and `__consumer_offsets` has
 /// one replica.
 fn troubled_site() -> Site {
-    let mut topology = topology(40);
-    for (_, partition) in topology.partitions.iter_mut().skip(50).take(7) {
+    let mut metadata = metadata(40);
+    for (_, partition) in metadata.partitions.iter_mut().skip(50).take(7) {
         partition.isr = partition.leader.into_iter().collect();
     }
 
-    *topology.topics.first_entry().unwrap().get_mut() = Topic {
+    *metadata.topics.first_entry().unwrap().get_mut() = Topic {
         name: "__consumer_offsets".to_owned(),
         internal: true,
         min_isr: Some(1),
     };
-    for (_, partition) in topology.partitions.iter_mut().take(50) {
+    for (_, partition) in metadata.partitions.iter_mut().take(50) {
         partition.replicas.truncate(1);
         partition.isr = partition.replicas.iter().copied().collect();
     }
 
-    site(topology)
+    site(metadata)
 }
 
 #[tokio::test]

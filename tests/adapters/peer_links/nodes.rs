@@ -61,8 +61,8 @@ impl Actuator for NoKafka {
         _topics: &BTreeSet<TopicId>,
     ) -> ReadBackResult {
         ReadBackResult {
-            topologies: Vec::new(),
-            topologies_wanted: 2,
+            metadata_views: Vec::new(),
+            metadata_wanted: 2,
         }
     }
 }

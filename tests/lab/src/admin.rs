@@ -267,7 +267,7 @@ impl Cluster {
         let answer = self
             .connect_any_broker()
             .await?
-            .topology(TopicFilter::All, CALL_TIMEOUT)
+            .metadata(TopicFilter::All, CALL_TIMEOUT)
             .await;
         let failed = |error| LabError::Kafka {
             action: "list topics".to_owned(),
@@ -302,7 +302,7 @@ impl Cluster {
                     .map(|address| async move {
                         let connection = connect(address).await.ok()?;
                         let answer = connection
-                            .topology(TopicFilter::Brokers, VIEW_TIMEOUT)
+                            .metadata(TopicFilter::Brokers, VIEW_TIMEOUT)
                             .await
                             .ok()?;
                         let mut ids: Vec<i32> =
@@ -327,7 +327,7 @@ impl Cluster {
         let requests = self.direct_addresses().map(|address| async move {
             let connection = connect(address).await.ok()?;
             let answer = connection
-                .topology(TopicFilter::Named(names), VIEW_TIMEOUT)
+                .metadata(TopicFilter::Named(names), VIEW_TIMEOUT)
                 .await
                 .ok()?;
             answer

@@ -19,7 +19,7 @@ use tanist_model::change::plan::TopicToCreate;
 use tanist_model::failover::observation::{
     ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest,
 };
-use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_platform::clock;
 
 use crate::alone;
@@ -122,15 +122,15 @@ fn connection_event(observation: &Observation, broker: i32) -> Option<Connection
     (id.0 == broker).then_some(*event)
 }
 
-fn topology(observation: &Observation) -> Option<&Topology> {
-    let Fact::Topology(reading) = &observation.fact else {
+fn metadata(observation: &Observation) -> Option<&ClusterMetadata> {
+    let Fact::ClusterMetadata(reading) = &observation.fact else {
         return None;
     };
-    Some(&reading.topology)
+    Some(&reading.metadata)
 }
 
-fn leader(topology: &Topology, number: i32) -> Option<i32> {
-    let topic = topology
+fn leader(metadata: &ClusterMetadata, number: i32) -> Option<i32> {
+    let topic = metadata
         .topics
         .iter()
         .find(|(_, topic)| topic.name == TOPIC)?
@@ -140,7 +140,7 @@ fn leader(topology: &Topology, number: i32) -> Option<i32> {
         number,
     };
 
-    topology
+    metadata
         .partitions
         .get(&partition)?
         .leader
@@ -245,7 +245,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 Fact::Reassignments { partitions, .. } if partitions.is_empty() => {
                     missing.remove("reassignments")
                 }
-                Fact::Topology(reading) if complete(&reading.topology) => {
+                Fact::ClusterMetadata(reading) if complete(&reading.metadata) => {
                     reading.sources.len() == 2 && missing.remove("metadata")
                 }
                 Fact::Ping { .. }
@@ -265,7 +265,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::FreshLogEnds(_)
                 | Fact::Quorum(_)
                 | Fact::Reassignments { .. }
-                | Fact::Topology(_) => false,
+                | Fact::ClusterMetadata(_) => false,
             };
             missing.is_empty().then_some(())
         })
@@ -284,18 +284,18 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
     )));
 }
 
-fn complete(topology: &Topology) -> bool {
-    let min_isr = topology
+fn complete(metadata: &ClusterMetadata) -> bool {
+    let min_isr = metadata
         .topics
         .values()
         .find(|topic| topic.name == TOPIC)
         .and_then(|topic| topic.min_isr);
-    topology.brokers.len() == 3
-        && topology
+    metadata.brokers.len() == 3
+        && metadata
             .brokers
             .values()
             .all(|broker| broker.state == BrokerState::Active)
-        && (0..6).all(|number| leader(topology, number).is_some())
+        && (0..6).all(|number| leader(metadata, number).is_some())
         && min_isr == Some(2)
 }
 
@@ -345,7 +345,7 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
     });
     let seen_at = watch
         .until("broker 1 leads", |observation| {
-            (leader(topology(observation)?, 0) == Some(1)).then_some(observation.at)
+            (leader(metadata(observation)?, 0) == Some(1)).then_some(observation.at)
         })
         .await;
 
@@ -495,7 +495,7 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
     );
     watch
         .until("broker 3 leads nothing", |observation| {
-            (leader(topology(observation)?, 1)? != 3).then_some(())
+            (leader(metadata(observation)?, 1)? != 3).then_some(())
         })
         .await;
 
@@ -515,7 +515,7 @@ async fn restarted_broker_is_reported_as_back(watch: &mut Watch) {
         .await;
     watch
         .until("broker 3 is back in every ISR", |observation| {
-            topology(observation)?
+            metadata(observation)?
                 .partitions
                 .values()
                 .all(|partition| partition.isr.contains(&BrokerId(3)))
@@ -626,8 +626,8 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
         .unwrap();
     watch
         .until("a change by the new controller", |observation| {
-            let topology = topology(observation)?;
-            let replicas = topology
+            let metadata = metadata(observation)?;
+            let replicas = metadata
                 .partitions
                 .iter()
                 .find(|(id, _)| id.number == 5)

@@ -216,7 +216,7 @@ async fn connect(
 
     // A listener with SASL answers the first request without a login.
     connection
-        .topology(TopicFilter::Brokers, PATIENCE)
+        .metadata(TopicFilter::Brokers, PATIENCE)
         .await
         .map(|_answer| connection)
 }
@@ -231,12 +231,12 @@ async fn every_mechanism_works(cluster: &Cluster) {
         let connection = connect(&peer, Some(tls(cluster)), Some(sasl(cluster, mechanism)))
             .await
             .unwrap();
-        let topology = connection
-            .topology(TopicFilter::Brokers, PATIENCE)
+        let metadata = connection
+            .metadata(TopicFilter::Brokers, PATIENCE)
             .await
             .unwrap();
         assert_eq!(
-            topology.body.cluster_id.as_deref(),
+            metadata.body.cluster_id.as_deref(),
             Some(cluster.cluster_id()),
             "{mechanism:?}"
         );

@@ -88,7 +88,7 @@ impl KafkaConnections {
         let names = [TOPIC.to_owned()];
         let answer = self
             .any()
-            .topology(TopicFilter::Named(&names), WITHIN)
+            .metadata(TopicFilter::Named(&names), WITHIN)
             .await
             .unwrap();
         answer.body.topics.into_iter().next().unwrap()
@@ -224,9 +224,9 @@ async fn consumer_groups_name_their_topics(cluster: &Cluster, kafka: &KafkaConne
 }
 
 async fn brokers_and_racks_are_listed(cluster: &Cluster, kafka: &KafkaConnections) {
-    let topology = body(kafka.any().topology(TopicFilter::Brokers, WITHIN).await);
-    assert_eq!(topology.cluster_id.as_deref(), Some(cluster.cluster_id()));
-    let mut racks: Vec<_> = topology
+    let metadata = body(kafka.any().metadata(TopicFilter::Brokers, WITHIN).await);
+    assert_eq!(metadata.cluster_id.as_deref(), Some(cluster.cluster_id()));
+    let mut racks: Vec<_> = metadata
         .brokers
         .iter()
         .map(|broker| (broker.id, broker.rack.as_deref()))
@@ -259,8 +259,8 @@ async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
     assert_eq!(created[0].error, None, "{:?}", created[0].message);
     eventually("the new topic has a leader on every broker", || async {
         for broker in &kafka.brokers {
-            let topology = body(broker.topology(TopicFilter::All, WITHIN).await);
-            let topic = topology
+            let metadata = body(broker.metadata(TopicFilter::All, WITHIN).await);
+            let topic = metadata
                 .topics
                 .into_iter()
                 .find(|topic| topic.name == TOPIC)?;

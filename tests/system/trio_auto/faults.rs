@@ -9,7 +9,7 @@ use tanist_model::audit::record::{Body, Resolution};
 use tanist_model::basics::ids::BrokerEpoch;
 use tanist_model::failover::outcome::OutcomeStatus;
 use tanist_model::failover::plan::Origin;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_platform::clock;
 
 use crate::dry_runs::Forecast;

@@ -96,7 +96,7 @@ fn partitions_in_each_plan(topic: &TopicView, records: &[AuditEntry]) -> Vec<usi
 fn scope_of_first_plan(records: &[AuditEntry]) -> Option<&ReadScope> {
     records.iter().find_map(|entry| match &entry.record.body {
         Body::Decided(decision) if decision.plan.is_some() => {
-            Some(&decision.snapshot.topology_scope)
+            Some(&decision.snapshot.metadata_scope)
         }
         _ => None,
     })

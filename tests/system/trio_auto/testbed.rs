@@ -17,7 +17,7 @@ use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::Outcome;
 use tanist_model::failover::plan::Plan;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_platform::clock;
 
 pub(crate) const VICTIM: BrokerId = BrokerId(1);

@@ -87,19 +87,19 @@ fn topic_with_enough_replicas_gets_a_lower_min_isr() {
 #[test]
 fn topics_beyond_the_first_two_are_counted() {
     let mut cluster = Cluster::parse(&format!("{BROKERS}p0 led b1 of 1,2,3 isr 1,2,3 min 1\n"));
-    let mut topology = cluster.topology().clone();
-    for (id, partition, topic) in cluster.topology().partitions_with_topics() {
+    let mut metadata = cluster.metadata().clone();
+    for (id, partition, topic) in cluster.metadata().partitions_with_topics() {
         for number in 2..=5 {
             let mut id = *id;
             id.topic.0 = [number; 16];
             let mut topic = topic.unwrap().clone();
             topic.name = format!("t{number}");
-            topology.topics.insert(id.topic, topic);
-            topology.partitions.insert(id, partition.clone());
+            metadata.topics.insert(id.topic, topic);
+            metadata.partitions.insert(id, partition.clone());
         }
     }
 
-    cluster.set_topology(topology);
+    cluster.set_metadata(metadata);
     assert_eq!(cluster.advise().more_topics, 3);
 }
 

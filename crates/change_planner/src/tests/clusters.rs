@@ -18,8 +18,8 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::observation::{ReadScope, TopologyReading};
-use tanist_model::kafka::topology::{Partition, Topic, Topology};
+use tanist_model::failover::observation::{MetadataReading, ReadScope};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, Topic};
 use tanist_observe::readings::Readings;
 
 pub(super) struct Cluster {
@@ -63,7 +63,7 @@ impl Cluster {
             policy,
             past: BTreeMap::new(),
         };
-        cluster.set_topology((*snapshot.topology).clone());
+        cluster.set_metadata((*snapshot.metadata).clone());
         let words: Vec<Vec<&str>> = own
             .iter()
             .map(|line| line.split_whitespace().collect())
@@ -90,7 +90,7 @@ impl Cluster {
                 .map(|line| (line[1].to_owned(), line[2].to_owned()))
                 .collect()
         };
-        let topics: Vec<TopicId> = cluster.topology().topics.keys().copied().collect();
+        let topics: Vec<TopicId> = cluster.metadata().topics.keys().copied().collect();
         let defaults = settings("setting");
         let own = settings("own");
 
@@ -120,9 +120,9 @@ impl Cluster {
 
     /// Reads the log directories. Each replica has `size` bytes.
     pub(super) fn set_sizes(&mut self, size: u64, disk: Option<(u64, u64)>) {
-        for broker in self.topology().brokers.keys().copied().collect::<Vec<_>>() {
+        for broker in self.metadata().brokers.keys().copied().collect::<Vec<_>>() {
             let hosted = self
-                .topology()
+                .metadata()
                 .partitions
                 .iter()
                 .filter(|(_, partition)| partition.replicas.contains(&broker));
@@ -137,23 +137,23 @@ impl Cluster {
         }
     }
 
-    pub(super) fn topology(&self) -> &Topology {
-        self.readings.topology().unwrap()
+    pub(super) fn metadata(&self) -> &ClusterMetadata {
+        self.readings.metadata().unwrap()
     }
 
-    pub(super) fn set_topology(&mut self, topology: Topology) {
-        self.readings.topology = None;
-        let topology = Arc::new(topology);
+    pub(super) fn set_metadata(&mut self, metadata: ClusterMetadata) {
+        self.readings.metadata = None;
+        let metadata = Arc::new(metadata);
         let sources = BTreeSet::new();
         let sent_at = Timestamp(1);
         let mut fresh = Readings::default();
-        fresh.note_topology(&TopologyReading {
-            topology,
+        fresh.note_metadata(&MetadataReading {
+            metadata,
             sources,
             sent_at,
             scope: ReadScope::Cluster,
         });
-        self.readings.topology = fresh.topology;
+        self.readings.metadata = fresh.metadata;
     }
 
     pub(super) fn plan(&self, request: &ChangeRequest) -> Result<ChangePlan, ChangeRefusal> {
@@ -176,7 +176,7 @@ impl Cluster {
     }
 
     pub(super) fn replicas(&self) -> Vec<Vec<BrokerId>> {
-        self.topology()
+        self.metadata()
             .partitions
             .values()
             .map(|partition| partition.replicas.clone())
@@ -184,12 +184,12 @@ impl Cluster {
     }
 
     pub(super) fn set_replicas(&mut self, number: i32, brokers: &[i32]) {
-        let mut topology = self.topology().clone();
-        let found = topology.partitions.get_mut(&partition(number)).unwrap();
+        let mut metadata = self.metadata().clone();
+        let found = metadata.partitions.get_mut(&partition(number)).unwrap();
         found.replicas = brokers.iter().copied().map(BrokerId).collect();
         found.isr = found.replicas.iter().copied().collect();
         found.reassigning = false;
-        self.set_topology(topology);
+        self.set_metadata(metadata);
     }
 
     /// Sets a setting of topic t1, as if the readings were new.
@@ -209,13 +209,13 @@ impl Cluster {
     pub(super) fn carry_out(&mut self, plan: ChangePlan) -> ChangeId {
         let mut steps_done = 0;
         loop {
-            match next_step(&plan, steps_done, self.topology(), &[].into()) {
+            match next_step(&plan, steps_done, self.metadata(), &[].into()) {
                 NextStep::Send { index, step } => {
                     assert!(steps_done <= index, "step {index} was already done");
                     self.begin(&step);
                     steps_done = index + 1;
                     if copies(&step) {
-                        let next = next_step(&plan, steps_done, self.topology(), &[].into());
+                        let next = next_step(&plan, steps_done, self.metadata(), &[].into());
                         assert!(matches!(next, NextStep::Copying { .. }), "{next:?}");
                     }
                     self.finish(&step);
@@ -232,24 +232,24 @@ impl Cluster {
 
     /// Shows the state right after Kafka has accepted the step.
     pub(super) fn begin(&mut self, step: &ChangeStep) {
-        let mut topology = self.topology().clone();
+        let mut metadata = self.metadata().clone();
         if let ChangeStep::Reassign { partitions } = step {
             for change in partitions.iter().filter(|change| change.copies_data()) {
-                let found = topology.partitions.get_mut(&change.partition).unwrap();
+                let found = metadata.partitions.get_mut(&change.partition).unwrap();
                 found.replicas = change.to.iter().copied().chain(change.removed()).collect();
                 found.reassigning = true;
             }
         }
-        self.set_topology(topology);
+        self.set_metadata(metadata);
     }
 
     /// Shows the state when all new replicas are in sync.
     pub(super) fn finish(&mut self, step: &ChangeStep) {
-        let mut topology = self.topology().clone();
+        let mut metadata = self.metadata().clone();
         match step {
             ChangeStep::Reassign { partitions } => {
                 for change in partitions {
-                    let found = topology.partitions.get_mut(&change.partition).unwrap();
+                    let found = metadata.partitions.get_mut(&change.partition).unwrap();
                     found.isr.retain(|broker| change.to.contains(broker));
                     found.isr.extend(change.added());
                     found.leader = found
@@ -262,7 +262,7 @@ impl Cluster {
             }
             ChangeStep::MoveLeaders { partitions } => {
                 for change in partitions {
-                    let found = topology.partitions.get_mut(&change.partition).unwrap();
+                    let found = metadata.partitions.get_mut(&change.partition).unwrap();
                     found.replicas = change.to.clone();
                     found.leader = change.to.first().copied();
                 }
@@ -276,7 +276,7 @@ impl Cluster {
                     topic: *topic,
                     number,
                 });
-                topology
+                metadata
                     .partitions
                     .extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
             }
@@ -287,9 +287,9 @@ impl Cluster {
                     internal: false,
                     min_isr: Some(1),
                 };
-                topology.topics.insert(topic, found);
+                metadata.topics.insert(topic, found);
                 let ids = (0..).map(|number| PartitionId { topic, number });
-                topology
+                metadata
                     .partitions
                     .extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
             }
@@ -299,7 +299,7 @@ impl Cluster {
             | ChangeStep::ChangeTanist { .. } => {}
         }
 
-        self.set_topology(topology);
+        self.set_metadata(metadata);
     }
 }
 

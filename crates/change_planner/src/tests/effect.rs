@@ -115,7 +115,7 @@ fn forecast_and_measurement_compare_all_disks() {
     // b1 gets no new replica.
     let dir = log_dir("/data", Some((100_000_000_000, 30_000_000_000)));
     let replica_bytes = cluster
-        .topology()
+        .metadata()
         .partitions
         .keys()
         .map(|id| (*id, 1_000_000_000))

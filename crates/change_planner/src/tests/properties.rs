@@ -9,7 +9,7 @@ use proptest::sample::{select, subsequence};
 use super::clusters::{Cluster, topic};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 const BROKERS: i32 = 6;
 
@@ -92,11 +92,11 @@ fn request() -> impl Strategy<Value = ChangeRequest> {
     ]
 }
 
-fn racks_in_sync(topology: &Topology, partition: &Partition) -> usize {
+fn racks_in_sync(metadata: &ClusterMetadata, partition: &Partition) -> usize {
     partition
         .isr
         .iter()
-        .map(|broker| &topology.brokers[broker].rack)
+        .map(|broker| &metadata.brokers[broker].rack)
         .collect::<BTreeSet<_>>()
         .len()
 }
@@ -119,9 +119,9 @@ proptest! {
         let Ok(plan) = cluster.plan(&request) else {
             return Ok(());
         };
-        let before = cluster.topology().clone();
+        let before = cluster.metadata().clone();
         let change = cluster.carry_out(plan);
-        let after = cluster.topology().clone();
+        let after = cluster.metadata().clone();
 
         for (id, partition) in &after.partitions {
             let distinct: BTreeSet<BrokerId> = partition.replicas.iter().copied().collect();
@@ -192,7 +192,7 @@ proptest! {
 
         if let Ok(undo) = cluster.plan(&ChangeRequest::Undo { change }) {
             cluster.carry_out(undo);
-            for (id, partition) in &cluster.topology().partitions {
+            for (id, partition) in &cluster.metadata().partitions {
                 let old = &before.partitions[id].replicas;
                 prop_assert!(
                     has_replicas(partition, old),

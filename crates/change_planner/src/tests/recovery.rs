@@ -13,12 +13,12 @@ use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, Surv
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, LogEnd, Observation, OffsetsReading, ReadScope,
-    TopologyReading,
+    CopiesReading, CopyAnswer, Fact, LogEnd, MetadataReading, Observation, OffsetsReading,
+    ReadScope,
 };
 use tanist_model::fixture::b;
-use tanist_model::kafka::topology::{
-    BrokerState, OngoingReassignment, Partition, Registration, Topic, Topology,
+use tanist_model::kafka::metadata::{
+    BrokerState, ClusterMetadata, OngoingReassignment, Partition, Registration, Topic,
 };
 use tanist_observe::readings::Readings;
 
@@ -29,7 +29,7 @@ const ID: PartitionId = PartitionId {
 
 struct Trial {
     readings: Readings,
-    topology: Topology,
+    metadata: ClusterMetadata,
     now: Timestamp,
 }
 
@@ -55,11 +55,11 @@ impl Trial {
         };
         let mut trial = Self {
             readings: Readings::default(),
-            topology: Topology {
+            metadata: ClusterMetadata {
                 brokers: (1..=3).map(|id| (b(id), active.clone())).collect(),
                 topics: [(ID.topic, topic)].into(),
                 partitions: [(ID, partition)].into(),
-                ..Topology::default()
+                ..ClusterMetadata::default()
             },
             now: Timestamp::default(),
         };
@@ -101,9 +101,9 @@ impl Trial {
     }
 
     fn change_partition(&mut self, change: impl FnOnce(&mut Partition)) {
-        change(self.topology.partitions.get_mut(&ID).unwrap());
-        self.note(Fact::Topology(TopologyReading {
-            topology: Arc::new(self.topology.clone()),
+        change(self.metadata.partitions.get_mut(&ID).unwrap());
+        self.note(Fact::ClusterMetadata(MetadataReading {
+            metadata: Arc::new(self.metadata.clone()),
             sources: [b(2), b(3)].into(),
             sent_at: self.now,
             scope: ReadScope::Cluster,
@@ -118,7 +118,7 @@ impl Trial {
     }
 
     fn set_state(&mut self, broker: i32, state: BrokerState) {
-        self.topology.brokers.get_mut(&b(broker)).unwrap().state = state;
+        self.metadata.brokers.get_mut(&b(broker)).unwrap().state = state;
         self.change_partition(|_| {});
     }
 

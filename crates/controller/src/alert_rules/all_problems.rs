@@ -26,7 +26,7 @@ use tanist_model::answer::impact::Availability;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId};
 use tanist_model::change::restart::RestartStatus;
 use tanist_model::failover::observation::ProbeError;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
 use tanist_text::render::alerts::{
@@ -38,8 +38,8 @@ use tanist_text::render::alerts::{
 const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
 
 /// Returns all problems that people should know if they last.
-pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<AlertProblem> {
-    let JudgedTopology {
+pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec<AlertProblem> {
+    let JudgedMetadata {
         failures,
         unhealthy,
         lost_replicas,
@@ -53,7 +53,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     } = situation;
 
     let slow_followers = slow_followers(situation);
-    let failed_dirs = FailedLogDirs::new(situation.readings, &snapshot.topology, failures);
+    let failed_dirs = FailedLogDirs::new(situation.readings, &snapshot.metadata, failures);
     let mut problems = failed_dirs.problems(unhealthy);
     let mut unexplained = Vec::new();
     let mut affected: BTreeMap<IncidentId, Vec<&UnhealthyPartition>> = BTreeMap::new();
@@ -98,17 +98,17 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         ));
     }
 
-    problems.extend(recovered_problems(state, &snapshot.topology, &outages));
+    problems.extend(recovered_problems(state, &snapshot.metadata, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
 
     add_those_that_need_all_replicas(&mut unexplained, unhealthy, situation);
 
     // If a partition has lost replicas, the settings of its topic are not the reason.
-    let lost_by_broker = state.lost_replicas(&snapshot.topology);
+    let lost_by_broker = state.lost_replicas(&snapshot.metadata);
     unexplained.retain(|one| !lost_replicas.contains(&one.id));
     unexplained.retain(|one| !lost_by_broker.values().any(|lost| lost.contains(&one.id)));
-    problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
-    problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
+    problems.extend(spare_copy_problem(&unexplained, &snapshot.metadata));
+    problems.extend(lost_replicas_problem(lost_replicas, &snapshot.metadata));
     problems.extend(
         lost_by_broker
             .iter()
@@ -224,10 +224,10 @@ fn no_majority_problem(situation: Situation<'_>, reachable: &BTreeSet<NodeId>) -
     AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER)
 }
 
-/// The health of the newest topology. It stays valid until the topology or the failures change.
+/// The health of the newest metadata. It stays valid until the metadata or the failures change.
 #[derive(Debug)]
-pub(super) struct JudgedTopology {
-    pub(super) topology: Arc<Topology>,
+pub(super) struct JudgedMetadata {
+    pub(super) metadata: Arc<ClusterMetadata>,
     pub(super) failures: FreshFailures,
     pub(super) unhealthy: Vec<UnhealthyPartition>,
     /// The partitions that have lost replicas, although no failover explains that.

@@ -34,7 +34,7 @@ use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::login::LoginFailure;
 use tanist_model::kafka::lost_records::brokers_with_lost_records;
-use tanist_model::kafka::topology::{OngoingReassignment, PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, OngoingReassignment, PartitionSet};
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::disk_growth::NEARLY_FULL_PERCENT;
 use tanist_observe::partition_health::{UnhealthyPartition, is_in_sync};
@@ -73,12 +73,12 @@ const FAILBACK_PERIODS_MAX: u32 = 3;
 /// Describes brokers whose incidents have ended. Their alerts end soon.
 pub(super) fn recovered_problems(
     state: &State,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     outages: &Outages<'_>,
 ) -> Vec<AlertProblem> {
     let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
     for (broker, alert) in &state.alerts_of_recovered {
-        if topology.brokers.contains_key(broker) && !outages.contains_key(alert) {
+        if metadata.brokers.contains_key(broker) && !outages.contains_key(alert) {
             brokers.entry(*alert).or_default().push(*broker);
         }
     }
@@ -128,7 +128,7 @@ pub(super) fn outage_problem(
     let mut with_lost_records = brokers_with_lost_records(&situation.readings.lost_records);
     with_lost_records.retain(|broker| {
         let is_own = brokers.iter().any(|failed| failed.broker == *broker);
-        (is_own || also_needed.contains(broker)) && !snapshot.topology.is_active(*broker)
+        (is_own || also_needed.contains(broker)) && !snapshot.metadata.is_active(*broker)
     });
 
     let throttled: PartitionSet = brokers
@@ -170,7 +170,7 @@ pub(super) fn outage_problem(
         partitions,
         throttled,
         errors,
-        topology: &snapshot.topology,
+        metadata: &snapshot.metadata,
     };
     AlertProblem {
         key: alert.to_string(),
@@ -192,9 +192,9 @@ fn throttle_to_lift(
     snapshot: &Snapshot,
 ) -> Option<TightThrottle> {
     let throttles = &snapshot.exhausted_throttles;
-    let topology = &snapshot.topology;
+    let metadata = &snapshot.metadata;
     if !held.is_empty() {
-        return throttle_after_election(throttles, topology, |id, _, _| held.contains(id));
+        return throttle_after_election(throttles, metadata, |id, _, _| held.contains(id));
     }
 
     // A throttle can be all that is wrong with these brokers, although another alert covers their
@@ -207,10 +207,10 @@ fn throttle_to_lift(
         })
     };
     let led = all_unhealthy.iter().filter(|partition| {
-        let known = topology.partitions.get(&partition.id);
+        let known = metadata.partitions.get(&partition.id);
         known.and_then(|known| known.leader).is_some_and(is_stuck)
     });
-    throttle_in_outage(throttles, topology, unhealthy.iter().copied().chain(led))
+    throttle_in_outage(throttles, metadata, unhealthy.iter().copied().chain(led))
 }
 
 /// Returns the drains that help in an outage: those of its own brokers, and those of brokers that
@@ -225,7 +225,7 @@ fn drain_offers(
     } = situation;
 
     let mut offers = Vec::new();
-    for broker in state.dead_brokers(snapshot.taken_at, &snapshot.topology) {
+    for broker in state.dead_brokers(snapshot.taken_at, &snapshot.metadata) {
         let is_own = brokers.iter().any(|failed| failed.broker == broker);
         let stops_writes = unhealthy.iter().any(|partition| {
             !partition.availability.accepts_writes() && partition.blame.down.contains(&broker)
@@ -233,7 +233,7 @@ fn drain_offers(
         if (is_own || stops_writes)
             && broker_data(broker, situation.health, snapshot) == BrokerData::Copied
         {
-            offers.extend(drain_offer(broker, &snapshot.topology, situation.readings));
+            offers.extend(drain_offer(broker, &snapshot.metadata, situation.readings));
         }
     }
     offers
@@ -241,9 +241,13 @@ fn drain_offers(
 
 /// Returns `None` if the broker has no replicas, or if Kafka could not move them now. A whole plan
 /// would take too long for an alert, so the planner may still refuse, for example for full disks.
-fn drain_offer(broker: BrokerId, topology: &Topology, readings: &Readings) -> Option<DrainOffer> {
-    let is_active = |other: &&BrokerId| topology.is_active(**other);
-    let active_brokers = topology.brokers.keys().filter(is_active).count();
+fn drain_offer(
+    broker: BrokerId,
+    metadata: &ClusterMetadata,
+    readings: &Readings,
+) -> Option<DrainOffer> {
+    let is_active = |other: &&BrokerId| metadata.is_active(**other);
+    let active_brokers = metadata.brokers.keys().filter(is_active).count();
     let waits_for_all = !readings.moves_end_without_other_replicas();
     let mut offer = DrainOffer {
         broker,
@@ -252,7 +256,7 @@ fn drain_offer(broker: BrokerId, topology: &Topology, readings: &Readings) -> Op
         needs_new_broker: false,
     };
 
-    for (id, partition) in &topology.partitions {
+    for (id, partition) in &metadata.partitions {
         if !partition.replicas.contains(&broker) {
             continue;
         }
@@ -323,8 +327,8 @@ fn failed_broker<'a>(
         _ if keeps_pausing => Recovery::Pausing,
         _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
         _ if is_on_trial => Recovery::OnTrial,
-        _ if is_in_sync(broker, &snapshot.topology)
-            && !state.lacks_replicas(broker, &snapshot.topology) =>
+        _ if is_in_sync(broker, &snapshot.metadata)
+            && !state.lacks_replicas(broker, &snapshot.metadata) =>
         {
             Recovery::InSync
         }
@@ -426,7 +430,7 @@ fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> boo
         .values()
         .any(|vote| matches!(vote.ballot, Ballot::Unreachable | Ballot::Unavailable(_)));
 
-    has_recovered && !is_any_probe_failing && snapshot.topology.is_active(finding.broker)
+    has_recovered && !is_any_probe_failing && snapshot.metadata.is_active(finding.broker)
 }
 
 /// Like `BrokerHealth::answers`, but nodes that abstain count too. An overloaded node can miss an
@@ -454,7 +458,7 @@ pub(super) fn is_still_slow_follower(broker: BrokerId, snapshot: &Snapshot) -> b
     snapshot
         .outage(broker)
         .is_some_and(|outage| outage.cause == FindingKind::SlowFollower)
-        && !is_in_sync(broker, &snapshot.topology)
+        && !is_in_sync(broker, &snapshot.metadata)
 }
 
 /// Returns whether a broker that has returned after a stop can still have this kind of problem.
@@ -471,8 +475,8 @@ fn can_last_while_answering(kind: FindingKind) -> bool {
 /// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
 /// answers.
 fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) -> BrokerData {
-    let topology = &snapshot.topology;
-    let working: BTreeSet<BrokerId> = topology
+    let metadata = &snapshot.metadata;
+    let working: BTreeSet<BrokerId> = metadata
         .brokers
         .keys()
         .copied()
@@ -480,7 +484,7 @@ fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) ->
         .collect();
 
     let mut data = BrokerData::Copied;
-    for partition in topology
+    for partition in metadata
         .partitions
         .values()
         .filter(|partition| partition.replicas.contains(&broker))
@@ -501,7 +505,7 @@ fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) ->
 /// alone.
 fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
     let mut records: u64 = 0;
-    for (id, partition) in led_alone(leader, &situation.snapshot.topology) {
+    for (id, partition) in led_alone(leader, &situation.snapshot.metadata) {
         let copied = partition
             .replicas
             .iter()
@@ -530,7 +534,7 @@ fn successors(
     for (id, order) in &situation.state.original_orders {
         if let Some(old) = order.leader
             && brokers.iter().any(|failed| failed.broker == old)
-            && let Some(partition) = situation.snapshot.topology.partitions.get(id)
+            && let Some(partition) = situation.snapshot.metadata.partitions.get(id)
             && let Some(new) = partition.leader.filter(|new| *new != old)
         {
             all.entry(old).or_default().insert(new);
@@ -567,7 +571,7 @@ fn move_waits_for(
     ongoing: &OngoingReassignment,
     situation: Situation<'_>,
 ) -> bool {
-    let Some(partition) = situation.snapshot.topology.partitions.get(id) else {
+    let Some(partition) = situation.snapshot.metadata.partitions.get(id) else {
         return false;
     };
 
@@ -656,8 +660,8 @@ fn response<'a>(
     if !is_down
         && !has_open_requests
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
-        && !state.has_lost_replicas_with(broker, &snapshot.topology)
-        && !state.failback_lacks_leader(broker, &snapshot.topology)
+        && !state.has_lost_replicas_with(broker, &snapshot.metadata)
+        && !state.failback_lacks_leader(broker, &snapshot.metadata)
     {
         let inaction = incident.inaction.as_ref();
         let waits_for = inaction.filter(|why| why.is_obstacle_to_failback());
@@ -906,7 +910,7 @@ fn was_shut_down(broker: &FailedBroker) -> bool {
 /// ticket, because these can end some seconds after each failure.
 pub(super) fn repeated_failure_problems(snapshot: &Snapshot) -> impl Iterator<Item = AlertProblem> {
     let maintenance = &snapshot.constraints.maintenance;
-    let brokers = snapshot.topology.brokers.keys().copied();
+    let brokers = snapshot.metadata.brokers.keys().copied();
     brokers
         .filter(|broker| !maintenance.contains(broker) && fails_often(*broker, snapshot))
         .map(|broker| {
@@ -958,7 +962,7 @@ pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProbl
     let maintenance = &snapshot.constraints.maintenance;
 
     let slow: BTreeMap<BrokerId, Duration> = snapshot
-        .topology
+        .metadata
         .brokers
         .keys()
         .filter(|broker| !maintenance.contains(broker))
@@ -986,7 +990,7 @@ pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProbl
 pub(super) fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
     let maintenance = &snapshot.constraints.maintenance;
     snapshot
-        .topology
+        .metadata
         .brokers
         .keys()
         .copied()
@@ -1002,7 +1006,7 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
         ..
     } = situation;
     let brokers = snapshot
-        .topology
+        .metadata
         .brokers
         .keys()
         .copied()
@@ -1046,7 +1050,7 @@ pub(super) fn logins_refused_by_some(situation: Situation<'_>) -> BTreeMap<Broke
 
     let mut refusing = BTreeMap::new();
     let mut is_accepted = false;
-    for &broker in snapshot.topology.brokers.keys() {
+    for &broker in snapshot.metadata.brokers.keys() {
         if let Some(failure) = login_failure(broker, snapshot, policy) {
             refusing.insert(broker, failure);
         } else {

@@ -47,7 +47,7 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
 
         let has_passed = !effect.worse.contains(&Worsening::BusierBroker)
             && snapshot
-                .topology
+                .metadata
                 .partitions
                 .values()
                 .all(|partition| partition.isr.len() == partition.replicas.len());
@@ -234,7 +234,7 @@ pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem>
     let copies = throttled_copies(readings, |id| planned.contains(id))?;
     Some(AlertProblem::ticket(
         "throttle",
-        slow_copies(&copies, &snapshot.topology),
+        slow_copies(&copies, &snapshot.metadata),
         THROTTLED_MAX,
     ))
 }

@@ -7,7 +7,7 @@ use super::partitions::affected_partitions;
 use super::problem::{AlertProblem, REPORTED_AFTER, Situation};
 use tanist_model::answer::impact::Availability;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::disk_growth::{NEARLY_FULL_PERCENT, tiered_topics};
 use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
@@ -44,7 +44,7 @@ pub(super) fn full_disk_problems(situation: Situation<'_>) -> Vec<AlertProblem> 
     let mut problems = Vec::new();
     for (&broker, load) in snapshot.loads.iter() {
         // The last reading of a broker that was drained and stopped would never change.
-        if load.replicas == 0 && !snapshot.topology.is_active(broker) {
+        if load.replicas == 0 && !snapshot.metadata.is_active(broker) {
             continue;
         }
 
@@ -66,14 +66,14 @@ pub(super) fn full_disk_problems(situation: Situation<'_>) -> Vec<AlertProblem> 
 /// The brokers that had a failed log directory when they last answered.
 pub(super) struct FailedLogDirs<'a> {
     brokers: BTreeMap<BrokerId, &'a BrokerLogDirs>,
-    topology: &'a Topology,
+    metadata: &'a ClusterMetadata,
     failures: &'a FreshFailures,
 }
 
 impl<'a> FailedLogDirs<'a> {
     pub(super) fn new(
         readings: &'a Readings,
-        topology: &'a Topology,
+        metadata: &'a ClusterMetadata,
         failures: &'a FreshFailures,
     ) -> Self {
         let brokers = readings
@@ -84,7 +84,7 @@ impl<'a> FailedLogDirs<'a> {
             .collect();
         Self {
             brokers,
-            topology,
+            metadata,
             failures,
         }
     }
@@ -109,7 +109,7 @@ impl<'a> FailedLogDirs<'a> {
         let mut problems = Vec::new();
         for (&broker, dirs) in &self.brokers {
             let offline: PartitionSet = self
-                .topology
+                .metadata
                 .partitions
                 .keys()
                 .filter(|id| self.is_offline(id, broker))
@@ -125,7 +125,7 @@ impl<'a> FailedLogDirs<'a> {
                 .filter(|partition| offline.contains(&partition.id) && self.explain(partition))
                 .collect();
             let affected = affected_partitions(&explained);
-            let text = log_dirs_failed(broker, dirs.dirs(), &offline, &affected, self.topology);
+            let text = log_dirs_failed(broker, dirs.dirs(), &offline, &affected, self.metadata);
 
             let mut problem =
                 AlertProblem::ticket(format!("log-dir-{broker}"), text, REPORTED_AFTER);
@@ -139,7 +139,7 @@ impl<'a> FailedLogDirs<'a> {
     }
 
     fn runs(&self, broker: BrokerId) -> bool {
-        self.topology.is_active(broker) && !self.failures.is_down(broker)
+        self.metadata.is_active(broker) && !self.failures.is_down(broker)
     }
 
     /// Returns whether a replica is in a failed directory. Kafka lists only the contents of the
@@ -148,7 +148,7 @@ impl<'a> FailedLogDirs<'a> {
         let Some(dirs) = self.brokers.get(&broker) else {
             return false;
         };
-        let Some(partition) = self.topology.partitions.get(id) else {
+        let Some(partition) = self.metadata.partitions.get(id) else {
             return false;
         };
 
@@ -161,7 +161,7 @@ impl<'a> FailedLogDirs<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_failover::fixture::{log_dir, log_dirs_reading, partition, topology_reading};
+    use tanist_failover::fixture::{log_dir, log_dirs_reading, metadata_reading, partition};
     use tanist_model::basics::time::Timestamp;
     use tanist_model::failover::observation::{Fact, Observation};
 
@@ -176,10 +176,10 @@ mod tests {
         let mut readings = Readings::default();
         readings.note(&Observation { at, fact });
 
-        let topology = topology_reading(&format!("broker b2\n{cluster}\n"), at).topology;
+        let metadata = metadata_reading(&format!("broker b2\n{cluster}\n"), at).metadata;
         let failures = FreshFailures::default();
-        let unhealthy = failures.unhealthy_partitions(&topology);
-        let problem = FailedLogDirs::new(&readings, &topology, &failures)
+        let unhealthy = failures.unhealthy_partitions(&metadata);
+        let problem = FailedLogDirs::new(&readings, &metadata, &failures)
             .problems(&unhealthy)
             .pop()?;
 

@@ -17,7 +17,7 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::MissingData;
-use tanist_model::kafka::topology::{Partition, PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
 use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::forecast::topic_counts;
@@ -104,7 +104,7 @@ pub(super) fn responsible_alert(
 
     // The same is true after a failed trial in this partition. The followers are read at different
     // times, so the newest readings can show only one of them as stuck.
-    let Partition { leader, isr, .. } = snapshot.topology.partitions.get(&partition.id)?;
+    let Partition { leader, isr, .. } = snapshot.metadata.partitions.get(&partition.id)?;
     let maintenance = &snapshot.constraints.maintenance;
     if let Some(leader) = *leader
         && !maintenance.contains(&leader)
@@ -123,7 +123,7 @@ pub(super) fn responsible_alert(
     if partition.availability == Availability::RefusesWrites
         && stuck_followers_of(partition, situation)
             .filter(|broker| !(slow_followers.contains(broker) && isr.contains(broker)))
-            .any(|broker| snapshot.topology.is_active(broker))
+            .any(|broker| snapshot.metadata.is_active(broker))
     {
         return None;
     }
@@ -235,7 +235,7 @@ pub(super) fn cluster_problem(
     partitions.also_needed = stopped_in_other_alerts(None, unexplained, situation);
     partitions.throttle = throttle_in_outage(
         &snapshot.exhausted_throttles,
-        &snapshot.topology,
+        &snapshot.metadata,
         unexplained.iter().copied(),
     );
     let stuck = stuck_followers(unexplained, failures, situation);
@@ -250,13 +250,13 @@ pub(super) fn cluster_problem(
         let is_planned = !stuck
             .followers
             .iter()
-            .all(|broker| snapshot.topology.is_active(*broker));
+            .all(|broker| snapshot.metadata.is_active(*broker));
 
         let after = if is_planned {
             PLANNED_UNDER_MIN_ISR_MAX
         } else if unexplained.iter().any(|partition| {
             failures.not_copying.contains_key(&partition.id)
-                || has_missing_replica_in_isr(partition, &snapshot.topology)
+                || has_missing_replica_in_isr(partition, &snapshot.metadata)
         }) {
             // If the leader still waits for the followers, writes have waited for seconds already.
             REPORTED_AFTER
@@ -269,7 +269,7 @@ pub(super) fn cluster_problem(
     // The incidents of a deleted cluster never end, and must not hide that there is a new one.
     let is_other_cluster = error == Some(ProbeError::WrongCluster);
     // Incidents page for their partitions, which a node that has never read the metadata lacks.
-    let is_cluster_unknown = snapshot.topology.brokers.is_empty();
+    let is_cluster_unknown = snapshot.metadata.brokers.is_empty();
     if (outages.is_empty() || is_other_cluster || is_cluster_unknown)
         && let Some(error) = error
     {
@@ -288,7 +288,7 @@ pub(super) fn cluster_problem(
     let text = if is_other_cluster {
         other_cluster()
     } else {
-        cluster(&partitions, &stuck, error, &snapshot.topology)
+        cluster(&partitions, &stuck, error, &snapshot.metadata)
     };
     Some(AlertProblem {
         key: CLUSTER.to_owned(),
@@ -307,9 +307,9 @@ fn metadata_error(situation: Situation<'_>) -> Option<ProbeError> {
         _ => None,
     })?;
 
-    // While the last topology is recent enough, a failed request matters only if no broker has
+    // While the last metadata is recent enough, a failed request matters only if no broker has
     // answered.
-    if !missing.contains(&MissingData::Topology) && error != ProbeError::NoAnswer {
+    if !missing.contains(&MissingData::ClusterMetadata) && error != ProbeError::NoAnswer {
         return None;
     }
     if matches!(error, ProbeError::LoginFailed(_)) && has_login_failures(situation) {
@@ -319,8 +319,8 @@ fn metadata_error(situation: Situation<'_>) -> Option<ProbeError> {
     Some(error)
 }
 
-fn has_missing_replica_in_isr(partition: &UnhealthyPartition, topology: &Topology) -> bool {
-    let Some(known) = topology.partitions.get(&partition.id) else {
+fn has_missing_replica_in_isr(partition: &UnhealthyPartition, metadata: &ClusterMetadata) -> bool {
+    let Some(known) = metadata.partitions.get(&partition.id) else {
         return false;
     };
     partition
@@ -342,7 +342,7 @@ fn stuck_followers(
         .iter()
         .filter(|partition| partition.availability == Availability::RefusesWrites)
     {
-        let known = situation.snapshot.topology.partitions.get(&partition.id);
+        let known = situation.snapshot.metadata.partitions.get(&partition.id);
         let leader = known.and_then(|known| known.leader);
         all_leaders.extend(leader);
 
@@ -401,21 +401,21 @@ pub(super) fn add_those_that_need_all_replicas<'a>(
     unhealthy: &'a [UnhealthyPartition],
     situation: Situation<'_>,
 ) {
-    let topology = &situation.snapshot.topology;
+    let metadata = &situation.snapshot.metadata;
     let maintenance = &situation.snapshot.constraints.maintenance;
-    unexplained.retain(|partition| !needs_all_replicas(partition, topology));
+    unexplained.retain(|partition| !needs_all_replicas(partition, metadata));
     unexplained.extend(
         unhealthy
             .iter()
             .filter(|partition| !lacks_only(partition, maintenance))
-            .filter(|partition| needs_all_replicas(partition, topology)),
+            .filter(|partition| needs_all_replicas(partition, metadata)),
     );
 }
 
 /// Returns whether a partition has several replicas, and `min.insync.replicas` needs all of them.
-fn needs_all_replicas(unhealthy: &UnhealthyPartition, topology: &Topology) -> bool {
-    let topic = topology.topics.get(&unhealthy.id.topic);
-    topology
+fn needs_all_replicas(unhealthy: &UnhealthyPartition, metadata: &ClusterMetadata) -> bool {
+    let topic = metadata.topics.get(&unhealthy.id.topic);
+    metadata
         .partitions
         .get(&unhealthy.id)
         .is_some_and(|partition| {
@@ -426,14 +426,14 @@ fn needs_all_replicas(unhealthy: &UnhealthyPartition, topology: &Topology) -> bo
 /// Describes partitions without a copy to spare for which no broker's failure is the reason.
 pub(super) fn spare_copy_problem(
     unexplained: &[&UnhealthyPartition],
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Option<AlertProblem> {
     let at_min_isr: Vec<&UnhealthyPartition> = unexplained
         .iter()
         .copied()
         .filter(|partition| {
             partition.availability == Availability::AtMinIsr
-                || needs_all_replicas(partition, topology)
+                || needs_all_replicas(partition, metadata)
         })
         .collect();
     if at_min_isr.is_empty() {
@@ -443,7 +443,7 @@ pub(super) fn spare_copy_problem(
     // If the settings are the reason, waiting does not help.
     let by_setting: Vec<PartitionId> = at_min_isr
         .iter()
-        .filter(|partition| needs_all_replicas(partition, topology))
+        .filter(|partition| needs_all_replicas(partition, metadata))
         .map(|partition| partition.id)
         .collect();
     let after = if by_setting.is_empty() {
@@ -455,18 +455,18 @@ pub(super) fn spare_copy_problem(
     let all: Vec<PartitionId> = at_min_isr.iter().map(|partition| partition.id).collect();
     let out_of_sync = at_min_isr
         .iter()
-        .filter(|partition| !needs_all_replicas(partition, topology))
+        .filter(|partition| !needs_all_replicas(partition, metadata))
         .flat_map(|partition| &partition.missing)
         .copied()
         .collect();
-    let topics = topic_counts(topology, &all);
-    let by_setting = topic_counts(topology, &by_setting);
+    let topics = topic_counts(metadata, &all);
+    let by_setting = topic_counts(metadata, &by_setting);
     let text = no_copy_to_spare(
         &all.iter().copied().collect(),
         &topics,
         &out_of_sync,
         &by_setting,
-        topology,
+        metadata,
     );
 
     Some(AlertProblem::ticket("no-copy-to-spare", text, after))
@@ -474,10 +474,13 @@ pub(super) fn spare_copy_problem(
 
 /// Returns the partitions with fewer replicas than most of their topic, unless an incident
 /// remembers where some of them were.
-pub(super) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeSet<PartitionId> {
-    let mut lost = partitions_with_lost_replicas(topology);
+pub(super) fn unexplained_losses(
+    state: &State,
+    metadata: &ClusterMetadata,
+) -> BTreeSet<PartitionId> {
+    let mut lost = partitions_with_lost_replicas(metadata);
     let known: BTreeSet<TopicId> = state
-        .lost_replicas(topology)
+        .lost_replicas(metadata)
         .values()
         .flat_map(PartitionSet::iter)
         .map(|id| id.topic)
@@ -490,7 +493,7 @@ pub(super) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeSet
 /// replicas to them.
 pub(super) fn lost_replicas_problem(
     lost: &BTreeSet<PartitionId>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Option<AlertProblem> {
     if lost.is_empty() {
         return None;
@@ -498,7 +501,7 @@ pub(super) fn lost_replicas_problem(
 
     let last: PartitionSet = lost
         .iter()
-        .filter(|id| has_one_replica(id, topology))
+        .filter(|id| has_one_replica(id, metadata))
         .copied()
         .collect();
 
@@ -506,8 +509,8 @@ pub(super) fn lost_replicas_problem(
     let topics: BTreeSet<TopicId> = lost.iter().map(|id| id.topic).collect();
     let requests = topics
         .into_iter()
-        .filter_map(|topic| replica_request(topic, topology));
-    let text = lost_replicas(&all, &last, requests, topology);
+        .filter_map(|topic| replica_request(topic, metadata));
+    let text = lost_replicas(&all, &last, requests, metadata);
 
     let mut problem = AlertProblem::ticket("lost-replicas", text, FEWER_REPLICAS_MAX);
     if !last.is_empty() {
@@ -520,13 +523,13 @@ pub(super) fn lost_replicas_problem(
 }
 
 /// Returns the request that gives all partitions of a topic as many replicas as any of them has.
-fn replica_request(topic: TopicId, topology: &Topology) -> Option<ChangeRequest> {
-    let count = topology
+fn replica_request(topic: TopicId, metadata: &ClusterMetadata) -> Option<ChangeRequest> {
+    let count = metadata
         .partitions_of(topic)
         .map(|(_, partition)| partition.replicas.len())
         .max()?;
 
-    let topic = topology.topics.get(&topic)?;
+    let topic = metadata.topics.get(&topic)?;
     Some(ChangeRequest::Replicas {
         topic: topic.name.parse().ok()?,
         count: u16::try_from(count).ok()?,
@@ -534,8 +537,8 @@ fn replica_request(topic: TopicId, topology: &Topology) -> Option<ChangeRequest>
     })
 }
 
-fn has_one_replica(id: &PartitionId, topology: &Topology) -> bool {
-    topology
+fn has_one_replica(id: &PartitionId, metadata: &ClusterMetadata) -> bool {
+    metadata
         .partitions
         .get(id)
         .is_some_and(|partition| partition.replicas.len() == 1)
@@ -560,7 +563,7 @@ pub(super) fn broker_lost_replicas_problem(
         partitions: lost,
         with_one_replica: lost
             .iter()
-            .filter(|id| has_one_replica(id, &snapshot.topology))
+            .filter(|id| has_one_replica(id, &snapshot.metadata))
             .count(),
         switched_off: state
             .repair(broker)
@@ -573,7 +576,7 @@ pub(super) fn broker_lost_replicas_problem(
         Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
         None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),
     };
-    let text = replica_loss(&loss, &snapshot.topology);
+    let text = replica_loss(&loss, &snapshot.metadata);
     let mut problem = AlertProblem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
     if loss.switched_off || loss.with_one_replica > 0 {
         problem.levels.push((AlertLevel::Page, page_after));
@@ -589,7 +592,7 @@ pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<AlertProb
         return None;
     }
 
-    let text = lost_records(lost, &situation.snapshot.topology);
+    let text = lost_records(lost, &situation.snapshot.metadata);
     Some(AlertProblem::new(
         LOST_RECORDS,
         text,

@@ -185,7 +185,7 @@ fn missing_readings_problem(situation: Situation<'_>) -> Option<AlertProblem> {
         now,
         ..
     } = situation;
-    if snapshot.missing.contains(&MissingData::Topology) {
+    if snapshot.missing.contains(&MissingData::ClusterMetadata) {
         return None;
     }
 
@@ -193,11 +193,11 @@ fn missing_readings_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     if snapshot.controller.is_some() {
         expected.push((ProbeKind::Reassignments, None));
     }
-    if !snapshot.topology.topics.is_empty() {
+    if !snapshot.metadata.topics.is_empty() {
         expected.push((ProbeKind::TopicSettings, None));
     }
     for broker in brokers_without_incident(snapshot) {
-        if snapshot.topology.is_active(broker) {
+        if snapshot.metadata.is_active(broker) {
             expected.push((ProbeKind::Offsets, Some(broker)));
             expected.push((ProbeKind::LogDirs, Some(broker)));
             expected.push((ProbeKind::BrokerSettings, Some(broker)));
@@ -328,7 +328,7 @@ fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
     let (failing_since, _) = readings.probe_errors.get(&ProbeKind::Quorum)?;
 
     let is_clear = readings.controller.is_some()
-        && !snapshot.missing.contains(&MissingData::Topology)
+        && !snapshot.missing.contains(&MissingData::ClusterMetadata)
         && snapshot
             .reports
             .values()

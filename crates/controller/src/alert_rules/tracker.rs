@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::all_problems::{JudgedTopology, problems};
+use super::all_problems::{JudgedMetadata, problems};
 use super::brokers::answers_most_nodes;
 use super::partitions::unexplained_losses;
 use super::problem::{AlertProblem, END_AFTER, Situation};
@@ -75,7 +75,7 @@ enum Reach {
 impl Reach {
     fn of(situation: Situation<'_>) -> Self {
         let snapshot = situation.snapshot;
-        let mut brokers = snapshot.topology.brokers.keys();
+        let mut brokers = snapshot.metadata.brokers.keys();
         if snapshot.controller.is_some() {
             Self::Controller
         } else if brokers.any(|broker| answers_most_nodes(*broker, snapshot, situation.policy)) {
@@ -91,7 +91,7 @@ impl Reach {
 pub(crate) struct AlertTracker {
     first_check_at: Option<Timestamp>,
     check_due_at: Timestamp,
-    judged: Option<JudgedTopology>,
+    judged: Option<JudgedMetadata>,
     reach: Reach,
     /// Until then, the metadata may be from a time in which this node reached less of Kafka.
     may_be_outdated_until: Timestamp,
@@ -149,7 +149,7 @@ impl AlertTracker {
         known: &BTreeMap<String, Notification>,
     ) -> BTreeMap<String, Notification> {
         self.check_due_at = now.at.plus(CHECK_INTERVAL);
-        let topology = &situation.snapshot.topology;
+        let metadata = &situation.snapshot.metadata;
         self.writes_wait_since = situation
             .readings
             .partitions_that_wait()
@@ -160,21 +160,21 @@ impl AlertTracker {
 
         let reach = Reach::of(situation);
         if reach > self.reach {
-            self.may_be_outdated_until = now.at.plus(situation.policy.limits.topology_age_max);
+            self.may_be_outdated_until = now.at.plus(situation.policy.limits.metadata_age_max);
         }
         self.reach = reach;
 
         let failures = confirmed_failures(situation);
         let judged = match self.judged.take() {
             Some(judged)
-                if Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures =>
+                if Arc::ptr_eq(&judged.metadata, metadata) && judged.failures == failures =>
             {
                 judged
             }
-            _ => JudgedTopology {
-                topology: Arc::clone(topology),
-                unhealthy: failures.unhealthy_partitions(topology),
-                lost_replicas: unexplained_losses(situation.state, topology),
+            _ => JudgedMetadata {
+                metadata: Arc::clone(metadata),
+                unhealthy: failures.unhealthy_partitions(metadata),
+                lost_replicas: unexplained_losses(situation.state, metadata),
                 failures,
             },
         };

@@ -15,7 +15,7 @@ use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
 const MEASURED_WITHIN: Duration = Duration::from_hours(1);
@@ -157,13 +157,13 @@ fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
 fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
     let snapshot = round.snapshot;
-    let mut brokers = snapshot.topology.brokers.iter();
+    let mut brokers = snapshot.metadata.brokers.iter();
 
     state.intents.is_empty()
         && !brokers
             .any(|(id, broker)| broker.state != BrokerState::Active && has_replicas(*id, snapshot))
         && !snapshot
-            .topology
+            .metadata
             .partitions
             .values()
             .any(|partition| partition.reassigning)

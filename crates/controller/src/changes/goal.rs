@@ -14,7 +14,9 @@ use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, ReplicaC
 use tanist_model::change::refusal::{ChangeRefusal, Remainder};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{
+    ClusterMetadata, NamedPartitions, PartitionSet, has_same_brokers,
+};
 
 /// Returns the status of a change that has no step left, or `None` if it is not known yet.
 pub(super) fn final_status(
@@ -27,7 +29,7 @@ pub(super) fn final_status(
 
     let snapshot = round.snapshot;
     let plan = &change.plan;
-    let left = partitions_left(plan, round.step.state, &snapshot.topology);
+    let left = partitions_left(plan, round.step.state, &snapshot.metadata);
 
     // Only the end of a copy shows which replicas stay. Late metadata can also show a copy that has
     // ended.
@@ -38,7 +40,7 @@ pub(super) fn final_status(
     }
 
     if !left.is_empty() {
-        let why = ChangeRefusal::Unfinished(remainder(&plan.request, &left, &snapshot.topology));
+        let why = ChangeRefusal::Unfinished(remainder(&plan.request, &left, &snapshot.metadata));
         return Some(ChangeStatus::OutOfDate { why });
     }
 
@@ -59,7 +61,7 @@ pub(super) fn final_status(
 fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
     let snapshot = round.snapshot;
     if let Some(ended_at) = round.plan_ended_at
-        && snapshot.topology_age > round.step.now.at.since(ended_at)
+        && snapshot.metadata_age > round.step.now.at.since(ended_at)
     {
         return false;
     }
@@ -67,21 +69,25 @@ fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
     change.replaced_epochs.iter().all(|(epoch, partitions)| {
         partitions
             .iter()
-            .filter_map(|id| snapshot.topology.partitions.get(&id))
+            .filter_map(|id| snapshot.metadata.partitions.get(&id))
             .all(|partition| partition.leader_epoch > *epoch)
     })
 }
 
 /// Returns the partitions for which the goal of a plan does not hold.
-fn partitions_left(plan: &ChangePlan, state: &State, topology: &Topology) -> Vec<PartitionId> {
+fn partitions_left(
+    plan: &ChangePlan,
+    state: &State,
+    metadata: &ClusterMetadata,
+) -> Vec<PartitionId> {
     let mut left = Vec::new();
     match &plan.request {
-        ChangeRequest::Demote { brokers, .. } => left = led_but_not_kept(brokers, plan, topology),
+        ChangeRequest::Demote { brokers, .. } => left = led_but_not_kept(brokers, plan, metadata),
         // Tanist forgets the old replica orders when a promotion is done. If partitions are left,
         // the brokers therefore stay demoted until the next promotion.
-        ChangeRequest::Promote { brokers } => left = state.partitions_to_promote(brokers, topology),
+        ChangeRequest::Promote { brokers } => left = state.partitions_to_promote(brokers, metadata),
         ChangeRequest::Drain { broker } => {
-            for (id, partition) in &topology.partitions {
+            for (id, partition) in &metadata.partitions {
                 if partition.replicas.contains(broker) {
                     left.push(*id);
                 }
@@ -91,12 +97,12 @@ fn partitions_left(plan: &ChangePlan, state: &State, topology: &Topology) -> Vec
             let is_balance = matches!(request, ChangeRequest::Balance { .. });
             let not_moved = plan
                 .replica_changes()
-                .filter(|moved| lacks_replicas(moved, topology));
+                .filter(|moved| lacks_replicas(moved, metadata));
             let not_elected = moved_partitions(plan)
-                .filter(|moved| is_balance && lacks_leader(moved, state, topology));
+                .filter(|moved| is_balance && lacks_leader(moved, state, metadata));
 
             left.extend(not_moved.chain(not_elected).map(|moved| moved.partition));
-            left.extend(missed_partitions(plan, topology));
+            left.extend(missed_partitions(plan, metadata));
         }
     }
     left
@@ -106,10 +112,10 @@ fn partitions_left(plan: &ChangePlan, state: &State, topology: &Topology) -> Vec
 fn led_but_not_kept(
     brokers: &BTreeSet<BrokerId>,
     plan: &ChangePlan,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Vec<PartitionId> {
     let mut led = Vec::new();
-    for (id, partition, topic) in topology.partitions_with_topics() {
+    for (id, partition, topic) in metadata.partitions_with_topics() {
         if partition
             .leader
             .is_some_and(|leader| brokers.contains(&leader))
@@ -132,15 +138,15 @@ pub(crate) fn keeps(plan: &ChangePlan, topic: &str, number: i32) -> bool {
 }
 
 /// A deleted partition lacks nothing.
-fn lacks_replicas(moved: &ReplicaChange, topology: &Topology) -> bool {
-    let partition = topology.partitions.get(&moved.partition);
+fn lacks_replicas(moved: &ReplicaChange, metadata: &ClusterMetadata) -> bool {
+    let partition = metadata.partitions.get(&moved.partition);
     partition.is_some_and(|partition| !has_same_brokers(&partition.replicas, &moved.to))
 }
 
 /// Returns whether the planned leader neither leads, nor gets the partition from Kafka's rebalance
 /// or from a failback.
-fn lacks_leader(moved: &ReplicaChange, state: &State, topology: &Topology) -> bool {
-    let Some(partition) = topology.partitions.get(&moved.partition) else {
+fn lacks_leader(moved: &ReplicaChange, state: &State, metadata: &ClusterMetadata) -> bool {
+    let Some(partition) = metadata.partitions.get(&moved.partition) else {
         return false;
     };
 
@@ -151,10 +157,14 @@ fn lacks_leader(moved: &ReplicaChange, state: &State, topology: &Topology) -> bo
         && before_failover.is_none_or(|original| original.replicas.first() != planned)
 }
 
-fn remainder(request: &ChangeRequest, left: &[PartitionId], topology: &Topology) -> Remainder {
+fn remainder(
+    request: &ChangeRequest,
+    left: &[PartitionId],
+    metadata: &ClusterMetadata,
+) -> Remainder {
     let mut partitions = NamedPartitions::new();
     for id in left {
-        let topic = topology.topics.get(&id.topic);
+        let topic = metadata.topics.get(&id.topic);
         let name = topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
         partitions.entry(name).or_default().insert(id.number);
     }
@@ -163,7 +173,7 @@ fn remainder(request: &ChangeRequest, left: &[PartitionId], topology: &Topology)
         ChangeRequest::Demote { .. } => Remainder::Leaders {
             brokers: left
                 .iter()
-                .filter_map(|id| topology.partitions.get(id)?.leader)
+                .filter_map(|id| metadata.partitions.get(id)?.leader)
                 .collect(),
             partitions,
         },
@@ -178,7 +188,7 @@ fn remainder(request: &ChangeRequest, left: &[PartitionId], topology: &Topology)
 /// Returns the brokers that lead partitions which the plan moves to another leader.
 pub(super) fn other_leaders(
     plan: &ChangePlan,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> BTreeMap<BrokerId, PartitionSet> {
     let moves = plan
         .steps
@@ -188,7 +198,7 @@ pub(super) fn other_leaders(
 
     let mut others: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
     for moved in moves {
-        if let Some(partition) = topology.partitions.get(&moved.partition)
+        if let Some(partition) = metadata.partitions.get(&moved.partition)
             && let Some(leader) = partition.leader
             && moved.to.first() != Some(&leader)
         {
@@ -205,7 +215,7 @@ pub(super) fn other_leaders(
 pub(super) fn is_being_copied(id: &PartitionId, snapshot: &Snapshot) -> bool {
     snapshot.reassigning.contains(id)
         || snapshot
-            .topology
+            .metadata
             .partitions
             .get(id)
             .is_some_and(|partition| partition.reassigning)

@@ -113,7 +113,7 @@ impl LostReplicas {
         }
 
         self.return_check_due_at = now.plus(RETURN_CHECK_INTERVAL);
-        let lost = state.replicas_to_return(&snapshot.topology);
+        let lost = state.replicas_to_return(&snapshot.metadata);
         self.brokers = lost
             .into_keys()
             .map(|broker| (broker, self.brokers.get(&broker).copied().unwrap_or(now)))
@@ -123,7 +123,7 @@ impl LostReplicas {
         let (_, oldest) = state.outages().next()?;
         let since = ChangeId(oldest.incident);
         for (&broker, &lost_since) in &self.brokers {
-            let is_healthy = snapshot.topology.is_active(broker)
+            let is_healthy = snapshot.metadata.is_active(broker)
                 && round.health.of(broker).contact == Contact::Reachable
                 && !found.contains(&broker)
                 && !snapshot.constraints.maintenance.contains(&broker);

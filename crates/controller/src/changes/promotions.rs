@@ -73,12 +73,12 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
     }
 
     !snapshot.may_lead(broker).is_suspected()
-        && snapshot.topology.is_active(broker)
+        && snapshot.metadata.is_active(broker)
         && !state
             .changes
             .values()
             .any(|change| is_recent_attempt(change, broker, now))
-        && is_in_sync(broker, &snapshot.topology)
+        && is_in_sync(broker, &snapshot.metadata)
 }
 
 /// Returns whether a change is a promotion of this broker that is open or recently came to nothing.

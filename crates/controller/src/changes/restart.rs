@@ -91,8 +91,8 @@ fn is_back(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
     match process {
         KafkaProcess::Broker(broker) => {
             round.health.of(broker).contact == Contact::Reachable
-                && snapshot.topology.is_active(broker)
-                && is_in_sync(broker, &snapshot.topology)
+                && snapshot.metadata.is_active(broker)
+                && is_in_sync(broker, &snapshot.metadata)
         }
         KafkaProcess::Controller(controller) => follows(round, controller),
     }

@@ -47,7 +47,7 @@ use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 use tanist_model::settings::topic::MIN_ISR;
 use tanist_review::change_checked_as;
 
@@ -88,7 +88,7 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
     }
 
     // The next step and the end of a change can depend on any partition.
-    if snapshot.topology_scope != ReadScope::Cluster {
+    if snapshot.metadata_scope != ReadScope::Cluster {
         return None;
     }
 
@@ -152,7 +152,7 @@ pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Opti
     let (topic, _) = change.plan.partition_total()?;
     let moving = context.observations.tracker.readings().moving_partitions();
     context
-        .topology()?
+        .metadata()?
         .partitions_of(topic)
         .any(|(id, partition)| partition.reassigning || moving.contains(&id))
         .then_some(ChangeWait::Reassignment)
@@ -171,7 +171,7 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
 
     let fits_partitions = basis_holds(
         &change.plan,
-        &snapshot.topology,
+        &snapshot.metadata,
         &state.past_changes(),
         &state.queued_plans(),
     );
@@ -180,7 +180,7 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
     }
 
     // The copies may be its own, if Kafka's answer to the first step was lost.
-    let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
+    let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
     !matches!(next, NextStep::Copying { .. })
 }
 
@@ -196,7 +196,7 @@ fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
 
     let newly_demoted = newly_demoted(change, snapshot);
     moved_partitions(&change.plan)
-        .filter(|moved| snapshot.topology.partitions.contains_key(&moved.partition))
+        .filter(|moved| snapshot.metadata.partitions.contains_key(&moved.partition))
         .filter_map(|moved| moved.to.first())
         .any(|leader| newly_demoted.contains(leader))
 }
@@ -324,7 +324,7 @@ fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeSte
     if let ChangeStep::ChangeSettings { settings } = &mut step {
         settings.retain(|setting| match setting.owner.broker() {
             Some(broker) => {
-                let works = snapshot.topology.is_active(broker)
+                let works = snapshot.metadata.is_active(broker)
                     && round.health.of(broker).contact != Contact::Unreachable;
                 works && (change.needs_cleanup || change.rates_left_on.contains(&broker))
             }
@@ -391,7 +391,7 @@ fn end_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change
         return NextRequest::Waits;
     };
 
-    let leaders = other_leaders(&change.plan, &round.snapshot.topology);
+    let leaders = other_leaders(&change.plan, &round.snapshot.metadata);
     if !leaders.is_empty() {
         round
             .records
@@ -423,12 +423,12 @@ pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> B
 
     // A lower minimum can end the outage, and cannot stop any writes. It does not wait for a broker
     // that Kafka has fenced and taken out of all ISRs, if all partitions have a leader.
-    if let Some(topology) = context.topology()
-        && lowers_min_isr(&change.plan.request, topology)
+    if let Some(metadata) = context.metadata()
+        && lowers_min_isr(&change.plan.request, metadata)
     {
         failed.retain(|broker| {
-            topology.is_active(*broker)
-                || topology
+            metadata.is_active(*broker)
+                || metadata
                     .partitions
                     .values()
                     .any(|partition| partition.leader.is_none() || partition.isr.contains(broker))
@@ -439,7 +439,7 @@ pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> B
 }
 
 /// Stays true after Kafka has taken the new value, so that the change can end.
-fn lowers_min_isr(request: &ChangeRequest, topology: &Topology) -> bool {
+fn lowers_min_isr(request: &ChangeRequest, metadata: &ClusterMetadata) -> bool {
     let ChangeRequest::Setting {
         topic,
         name,
@@ -450,7 +450,7 @@ fn lowers_min_isr(request: &ChangeRequest, topology: &Topology) -> bool {
         return false;
     };
 
-    let present = topology
+    let present = metadata
         .topics
         .values()
         .find(|known| known.name == topic.text())
@@ -491,8 +491,12 @@ fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
 }
 
 /// Returns whether a copy keeps its partition from getting a failover, or goes to a failed broker.
-fn depends_on(failed: &BTreeSet<BrokerId>, moved: &ReplicaChange, topology: &Topology) -> bool {
-    let partition = topology.partitions.get(&moved.partition);
+fn depends_on(
+    failed: &BTreeSet<BrokerId>,
+    moved: &ReplicaChange,
+    metadata: &ClusterMetadata,
+) -> bool {
+    let partition = metadata.partitions.get(&moved.partition);
     partition.is_some_and(|partition| !partition.isr.is_disjoint(failed))
         || moved.added().any(|broker| failed.contains(&broker))
 }
@@ -509,11 +513,11 @@ fn reassign(
     stage: ChangeStage,
     partitions: Vec<ReplicaChange>,
 ) -> NextRequest {
-    let topology = &round.snapshot.topology;
+    let metadata = &round.snapshot.metadata;
     let mut possible = Vec::new();
     let mut first_down = None;
     for moved in partitions {
-        let down = moved.added().find(|broker| !topology.is_active(*broker));
+        let down = moved.added().find(|broker| !metadata.is_active(*broker));
         if down.is_none() {
             possible.push(moved);
         } else if first_down.is_none() {
@@ -576,7 +580,7 @@ fn keeps_enough_replicas(
     dead: &BTreeSet<BrokerId>,
 ) -> bool {
     let snapshot = round.snapshot;
-    let Some(partition) = snapshot.topology.partitions.get(&change.partition) else {
+    let Some(partition) = snapshot.metadata.partitions.get(&change.partition) else {
         return false;
     };
 
@@ -617,7 +621,7 @@ fn has_outlived(
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
 /// into the order of the new list and leaves it so when copying stops. Minutes later, it would
 /// elect other leaders.
-fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<ReplicaChange> {
+fn reordered(change: &Change, state: &State, metadata: &ClusterMetadata) -> Vec<ReplicaChange> {
     // If Kafka refuses the old order, removing the throttle matters more.
     if change.failed_attempts > 0 {
         return Vec::new();
@@ -625,7 +629,7 @@ fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<Replica
 
     let mut restored = Vec::new();
     for moved in change.plan.replica_changes() {
-        let Some(partition) = topology.partitions.get(&moved.partition) else {
+        let Some(partition) = metadata.partitions.get(&moved.partition) else {
             continue;
         };
 
@@ -662,7 +666,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
     let next = next_step(
         &plan_around_demotions(change, round),
         steps_finished(change),
-        &snapshot.topology,
+        &snapshot.metadata,
         &snapshot.reassigning,
     );
     match next {
@@ -725,7 +729,7 @@ fn next_part_of_stop(
     stop: StopCopies,
 ) -> NextPart {
     let snapshot = round.snapshot;
-    let topology = &snapshot.topology;
+    let metadata = &snapshot.metadata;
     let just_failed = just_failed(round.step);
     let dead: BTreeSet<BrokerId> = failed_brokers(round.step.state)
         .chain(just_failed.iter().copied())
@@ -738,7 +742,7 @@ fn next_part_of_stop(
         .filter(|moved| is_being_copied(&moved.partition, snapshot))
         // A removal that Kafka does not list has ended, whatever late metadata shows.
         .filter(|moved| moved.copies_data() || snapshot.reassigning.contains(&moved.partition))
-        .filter(|moved| stops_all || depends_on(&just_failed, moved, topology))
+        .filter(|moved| stops_all || depends_on(&just_failed, moved, metadata))
         .filter(|moved| keeps_enough_replicas(moved, round, &dead))
         .map(|moved| moved.partition)
         .collect();
@@ -757,7 +761,7 @@ fn next_part_of_stop(
     }
 
     if dead.is_empty() {
-        let partitions = reordered(change, round.step.state, topology);
+        let partitions = reordered(change, round.step.state, metadata);
         if !partitions.is_empty() {
             let step = ChangeStep::Reassign { partitions };
             return NextPart::Send(ChangeStage::StopCopying, step);
@@ -785,7 +789,7 @@ struct Copies {
 
 fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
     let now = round.step.now.at;
-    let topology = &round.snapshot.topology;
+    let metadata = &round.snapshot.metadata;
     let memory = round.memories.entry(id.0).or_default();
     let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
     let planned = match change.plan.preview.throttle_bytes_per_s {
@@ -806,10 +810,10 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
         .collect();
     let watch = memory
         .throttle
-        .get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
+        .get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, metadata, &unstable));
 
     let current = change.throttle_bytes_per_s.unwrap_or(planned);
-    let rate = watch.next_rate(now, &change.plan, topology, &unstable, current);
+    let rate = watch.next_rate(now, &change.plan, metadata, &unstable, current);
     Copies {
         disturb_others: watch.is_worse(),
         new_rate: rate.filter(|rate| *rate != current),
@@ -1048,7 +1052,7 @@ fn successors(
     round: &DecisionContext<'_, '_>,
 ) -> Vec<BrokerId> {
     let snapshot = round.snapshot;
-    let Some(partition) = snapshot.topology.partitions.get(&moved.partition) else {
+    let Some(partition) = snapshot.metadata.partitions.get(&moved.partition) else {
         return Vec::new();
     };
 
@@ -1069,7 +1073,7 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         return;
     }
 
-    let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
+    let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
     let NextStep::Send { index, step } = next else {
         return;
     };

@@ -6,7 +6,7 @@ use tanist_model::answer::change::{ChangeSummary, ChangeWait};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_review::change_checked_as;
 
 pub(crate) fn summary(
@@ -15,7 +15,7 @@ pub(crate) fn summary(
     change: &Change,
 ) -> ChangeSummary {
     let state = context.state;
-    let copying = copy_progress(change, context.topology());
+    let copying = copy_progress(change, context.metadata());
 
     ChangeSummary {
         id,
@@ -38,14 +38,14 @@ pub(crate) fn summary(
 
 /// Returns how many partitions are still to be copied, and how many the change copies in all.
 /// `None` if it has no reassignment.
-fn copy_progress(change: &Change, topology: Option<&Topology>) -> Option<(u32, u32)> {
+fn copy_progress(change: &Change, metadata: Option<&ClusterMetadata>) -> Option<(u32, u32)> {
     let mut progress: Option<(usize, usize)> = None;
     for step in &change.plan.steps {
         if let ChangeStep::Reassign { partitions } = step {
             let (left, all) = progress.get_or_insert((0, 0));
             *left += partitions
                 .iter()
-                .filter(|moved| !is_copied(moved, topology))
+                .filter(|moved| !is_copied(moved, metadata))
                 .count();
             *all += partitions.len();
         }
@@ -59,12 +59,12 @@ fn copy_progress(change: &Change, topology: Option<&Topology>) -> Option<(u32, u
 }
 
 /// A deleted partition has nothing left to copy.
-fn is_copied(moved: &ReplicaChange, topology: Option<&Topology>) -> bool {
-    let Some(topology) = topology else {
+fn is_copied(moved: &ReplicaChange, metadata: Option<&ClusterMetadata>) -> bool {
+    let Some(metadata) = metadata else {
         return false;
     };
 
-    let partition = topology.partitions.get(&moved.partition);
+    let partition = metadata.partitions.get(&moved.partition);
     partition.is_none_or(|partition| {
         !partition.reassigning
             && partition.replicas == moved.to
@@ -138,9 +138,9 @@ fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
     }
 
     let listed = context.observations.tracker.readings().moving_partitions();
-    let topology = context.topology();
+    let metadata = context.metadata();
     change.plan.replica_changes().any(|moved| {
-        let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
+        let partition = metadata.and_then(|metadata| metadata.partitions.get(&moved.partition));
         listed.contains(&moved.partition)
             || partition.is_some_and(|partition| partition.reassigning)
     })

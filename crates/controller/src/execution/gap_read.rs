@@ -38,14 +38,14 @@ impl GapRead {
             return None;
         }
 
-        let topology = context.topology()?;
+        let metadata = context.metadata()?;
         let mut elections = Vec::new();
         let mut rivals = Vec::new();
         let mut sample: BTreeMap<BrokerId, BTreeSet<PartitionId>> = BTreeMap::new();
-        for election in step.elections(topology) {
+        for election in step.elections(metadata) {
             let id = election.partition;
-            if let Some(leader) = election.present_leader(topology)
-                && let Some(partition) = topology.partitions.get(&id)
+            if let Some(leader) = election.present_leader(metadata)
+                && let Some(partition) = metadata.partitions.get(&id)
             {
                 elections.push((id, leader, election.new_leader));
                 for member in &partition.isr {

@@ -13,7 +13,7 @@ use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Plan, RecordsAtRisk, Step};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 use tanist_observe::readings::Readings;
 
 #[derive(Debug, Default)]
@@ -35,9 +35,9 @@ struct ReplacedLog {
 impl LossCount {
     /// Notes the partitions whose new leaders lack records just before their step.
     pub(super) fn begin_step(&mut self, step: &Step, snapshot: &Snapshot, readings: &Readings) {
-        for election in step.elections(&snapshot.topology) {
+        for election in step.elections(&snapshot.metadata) {
             let id = election.partition;
-            let Some(partition) = snapshot.topology.partitions.get(&id) else {
+            let Some(partition) = snapshot.metadata.partitions.get(&id) else {
                 continue;
             };
 

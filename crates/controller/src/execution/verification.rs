@@ -13,8 +13,8 @@ use tanist_model::failover::outcome::{
 use tanist_model::failover::plan::{
     Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition,
 };
-use tanist_model::kafka::topology::{
-    BrokerState, Partition, PartitionSet, Topology, has_same_brokers,
+use tanist_model::kafka::metadata::{
+    BrokerState, ClusterMetadata, Partition, PartitionSet, has_same_brokers,
 };
 
 /// The effects of sent steps that a read-back does not show.
@@ -92,20 +92,20 @@ fn add_partitions<K: Ord>(
     *set = set.iter().chain(partitions).collect();
 }
 
-/// Returns which effects of the sent steps are missing in a topology.
+/// Returns which effects of the sent steps are missing in the metadata.
 ///
 /// The last step that changes a partition determines its expected state. Partitions that Kafka
 /// refused count only if they have lost a replica: Kafka can accept the first list of a fast
 /// failover, and refuse the others.
 pub(super) fn missing_effects(
     sent: &[(&Step, &StepStatus)],
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> MissingEffects {
     let mut checked: BTreeSet<PartitionId> = BTreeSet::new();
     let mut missing = MissingEffects::default();
     for (step, status) in sent.iter().rev() {
         if let Action::Unregister { broker } = &step.action {
-            if !serves_nothing(*broker, topology) {
+            if !serves_nothing(*broker, metadata) {
                 missing.pending.insert(step.number, PartitionSet::default());
             }
             continue;
@@ -114,23 +114,23 @@ pub(super) fn missing_effects(
         if let Action::Change(change) = &step.action {
             for recovery in change.recoveries() {
                 let is_sent = refusal_of(&recovery.partition, status).is_none();
-                if is_sent && recovery.progress(topology) != RecoveryProgress::Done {
+                if is_sent && recovery.progress(metadata) != RecoveryProgress::Done {
                     missing.add(step.number, [recovery.partition].into_iter(), |_| {
-                        lost_election(recovery, topology)
+                        lost_election(recovery, metadata)
                     });
                 }
             }
         }
 
-        let (_, unchanged) = split_by_effect(step, topology);
+        let (_, unchanged) = split_by_effect(step, metadata);
         let lacking = unchanged.iter().filter(|id| match refusal_of(id, status) {
             None => !checked.contains(id),
             // It was left out, or its removal was cancelled.
             Some(StepRefusal::Stale) => false,
-            Some(_) => lasting_difference(step, *id, topology) == Some(StepRefusal::ReplicaLost),
+            Some(_) => lasting_difference(step, *id, metadata) == Some(StepRefusal::ReplicaLost),
         });
         missing.add(step.number, lacking, |id| {
-            lasting_difference(step, *id, topology)
+            lasting_difference(step, *id, metadata)
         });
 
         for moved in step.action.moves() {
@@ -146,8 +146,12 @@ pub(super) fn missing_effects(
 ///
 /// If somebody else has moved it, nothing is wrong. If it has only lost replicas, the step must not
 /// count as done, because Tanist's own request may be the reason.
-fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Option<StepRefusal> {
-    let partition = topology.partitions.get(&id)?;
+fn lasting_difference(
+    step: &Step,
+    id: PartitionId,
+    metadata: &ClusterMetadata,
+) -> Option<StepRefusal> {
+    let partition = metadata.partitions.get(&id)?;
     let planned = step
         .action
         .moves()
@@ -176,8 +180,8 @@ fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Opti
 }
 
 /// Returns a refusal if an election has taken place, although the best copy does not lead.
-fn lost_election(recovery: &PartitionRecovery, topology: &Topology) -> Option<StepRefusal> {
-    let partition = topology.partitions.get(&recovery.partition)?;
+fn lost_election(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> Option<StepRefusal> {
+    let partition = metadata.partitions.get(&recovery.partition)?;
     (partition.leader_epoch > recovery.leader_epoch).then_some(StepRefusal::NotConfirmed)
 }
 
@@ -192,14 +196,14 @@ fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {
 }
 
 /// Returns the partitions of a step with the expected state, and those without it.
-fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, PartitionSet) {
+fn split_by_effect(step: &Step, metadata: &ClusterMetadata) -> (PartitionSet, PartitionSet) {
     let expected = step.action.expected_state();
     let mut changed = Vec::new();
     let mut unchanged = Vec::new();
     for moved in step.action.moves() {
         for id in moved.partitions.iter() {
             // The partition may have been deleted.
-            let Some(partition) = topology.partitions.get(&id) else {
+            let Some(partition) = metadata.partitions.get(&id) else {
                 continue;
             };
 
@@ -247,15 +251,19 @@ fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
 }
 
 /// Returns whether a broker leads no partition and is in no ISR with other members.
-fn serves_nothing(broker: BrokerId, topology: &Topology) -> bool {
-    !topology.partitions.values().any(|partition| {
+fn serves_nothing(broker: BrokerId, metadata: &ClusterMetadata) -> bool {
+    !metadata.partitions.values().any(|partition| {
         partition.leader == Some(broker)
             || (partition.isr.len() > 1 && partition.isr.contains(&broker))
     })
 }
 
-/// Returns the outcome of an earlier leader's plan, according to the present topology.
-pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Topology) -> Outcome {
+/// Returns the outcome of an earlier leader's plan, according to the present metadata.
+pub(crate) fn reconciled_outcome(
+    plan: &Plan,
+    digest: PlanDigest,
+    metadata: &ClusterMetadata,
+) -> Outcome {
     let mut steps: Vec<StepOutcome> = Vec::new();
     for step in &plan.steps {
         // Before the plan, the order was the one that a later step restores.
@@ -266,7 +274,7 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
         };
         let status = match follows.map(|previous| &previous.status) {
             Some(StepStatus::NotSent(why)) => StepStatus::NotSent(*why),
-            _ => observed_status(step, topology),
+            _ => observed_status(step, metadata),
         };
 
         steps.push(StepOutcome {
@@ -276,7 +284,7 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
         });
     }
 
-    let open_requests = possible_requests(plan, topology);
+    let open_requests = possible_requests(plan, metadata);
     let mut outcome = Outcome {
         deleted: None,
         deleted_of_also_failed: BTreeMap::new(),
@@ -297,9 +305,9 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
 
 /// Returns the fast failovers that an earlier leader may have sent, one for each failed broker.
 /// Only that leader knew through which broker, and whether Kafka has answered.
-fn possible_requests(plan: &Plan, topology: &Topology) -> Vec<OpenRequest> {
+fn possible_requests(plan: &Plan, metadata: &ClusterMetadata) -> Vec<OpenRequest> {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let held_by: BTreeSet<BrokerId> = topology
+    let held_by: BTreeSet<BrokerId> = metadata
         .brokers
         .keys()
         .copied()
@@ -358,15 +366,15 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
     }
 }
 
-/// Returns the result of a step that may have been sent, according to the topology.
-fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
+/// Returns the result of a step that may have been sent, according to the metadata.
+fn observed_status(step: &Step, metadata: &ClusterMetadata) -> StepStatus {
     match &step.action {
         // The change itself finds out how far it got, and only the earlier leader knows whether it
         // has run a command.
         Action::Change(_) | Action::Isolate { .. } => StepStatus::Unanswered,
         // A broker without partitions may only be fenced, so its registration has to show it.
         Action::Unregister { broker } => {
-            match topology.brokers.get(broker).map(|broker| broker.state) {
+            match metadata.brokers.get(broker).map(|broker| broker.state) {
                 Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
                 Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
                     StepStatus::NotSent(NotSentReason::TermChanged)
@@ -377,7 +385,7 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
         Action::RemoveFromIsr { .. }
         | Action::ReorderAndElect { .. }
         | Action::ElectPreferred { .. } => {
-            let (changed, unchanged) = split_by_effect(step, topology);
+            let (changed, unchanged) = split_by_effect(step, metadata);
 
             // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by
             // chance.
@@ -387,7 +395,7 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
                 .any(|moved| moved.old_replicas != moved.new_replicas);
             let is_reordered = moves
                 .iter()
-                .any(|moved| is_reordered(step, moved, topology));
+                .any(|moved| is_reordered(step, moved, metadata));
 
             match (changed.is_empty(), unchanged.is_empty()) {
                 (false, true) if is_reordered || !reorders => done_status(changed),
@@ -401,11 +409,11 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
     }
 }
 
-fn is_reordered(step: &Step, moved: &Move, topology: &Topology) -> bool {
+fn is_reordered(step: &Step, moved: &Move, metadata: &ClusterMetadata) -> bool {
     moved
         .partitions
         .iter()
-        .filter_map(|id| topology.partitions.get(&id))
+        .filter_map(|id| metadata.partitions.get(&id))
         .any(|partition| {
             let is_new =
                 partition.replicas != moved.old_replicas && moved.is_not_newer_than(partition);

@@ -33,7 +33,7 @@ use tanist_model::failover::plan::{
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup,
 /// and while a broker flaps, they take less.
@@ -143,7 +143,7 @@ impl Proposal {
 
         match (self.plan(), self.ruling()) {
             (Some((plan, digest)), Some(ruling)) => Ok((plan, digest, ruling)),
-            _ => Err(Inaction::NoPlan(NoPlan::TopologyUnknown)),
+            _ => Err(Inaction::NoPlan(NoPlan::MetadataUnknown)),
         }
     }
 
@@ -274,28 +274,28 @@ impl DecisionContext<'_, '_> {
         self.decide(incident, &Proposal::FromFinding(evaluated.clone()));
     }
 
-    /// Returns whether the topology was read before the last plan ended. A new plan would repeat
+    /// Returns whether the metadata was read before the last plan ended. A new plan would repeat
     /// the last one.
     ///
-    /// Such a topology may still show the failed broker as the leader, and the needless plan could
+    /// Such metadata may still show the failed broker as the leader, and the needless plan could
     /// use up an attempt (decision 6). The wait is short, because the leader requests a new
-    /// topology when the outcome is committed. It ends after `topology_age_max` at the latest: the
-    /// guard then says that the topology is too old for any plan.
+    /// metadata when the outcome is committed. It ends after `metadata_age_max` at the latest: the
+    /// guard then says that the metadata is too old for any plan.
     pub(crate) fn predates_last_plan(&self) -> bool {
         let Some(ended_at) = self.plan_ended_at else {
             return false;
         };
 
         let ended_ago = self.step.now.at.since(ended_at);
-        let topology_age_max = self.step.options.policy.limits.topology_age_max;
-        self.snapshot.topology_age > ended_ago && ended_ago < topology_age_max
+        let metadata_age_max = self.step.options.policy.limits.metadata_age_max;
+        self.snapshot.metadata_age > ended_ago && ended_ago < metadata_age_max
     }
 
     /// Returns whether the partitions of a failed broker are about to be read. Without metadata,
     /// the wait ends, so that the audit log says why Tanist does not act.
     pub(crate) fn awaits_partitions(&self, evaluated: &EvaluatedFinding) -> bool {
         let finding = &evaluated.finding;
-        let is_unread = !self.snapshot.topology_scope.covers_broker(finding.broker)
+        let is_unread = !self.snapshot.metadata_scope.covers_broker(finding.broker)
             || evaluated
                 .planned
                 .ruling()
@@ -304,7 +304,10 @@ impl DecisionContext<'_, '_> {
         finding.kind.needs_failover()
             && is_unread
             && !self.may_begin_with_busy_topics(evaluated)
-            && !self.snapshot.missing.contains(&MissingData::Topology)
+            && !self
+                .snapshot
+                .missing
+                .contains(&MissingData::ClusterMetadata)
     }
 
     /// Returns whether a plan for the busy topics of one unreachable broker can run at once.
@@ -317,7 +320,7 @@ impl DecisionContext<'_, '_> {
         let kind = evaluated.finding.kind;
         let is_known_to_run = kind.is_gray() || kind == FindingKind::ClientListenerUnreachable;
 
-        self.snapshot.topology_scope.has_only_busy_topics()
+        self.snapshot.metadata_scope.has_only_busy_topics()
             && self.step.options.policy.mode == Mode::Auto
             && !failovers_wait(self.step)
             && !is_known_to_run
@@ -379,7 +382,7 @@ impl DecisionContext<'_, '_> {
 
         // For example, a failback can restore a partition that has lost its replica on that broker.
         if proposal.ruling().is_some_and(names_unread_partitions)
-            && !snapshot.missing.contains(&MissingData::Topology)
+            && !snapshot.missing.contains(&MissingData::ClusterMetadata)
         {
             let watch = ProbeRequest::Watch(ReadScope::Cluster);
             return self.step.effects.push(Effect::Probe(watch));
@@ -724,10 +727,10 @@ pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecidedAction {
 ///
 /// If its process is still running, somebody has to restart or stop it, so the incident stays open.
 fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
-    let topology = &snapshot.topology;
-    let is_known =
-        !snapshot.missing.contains(&MissingData::Topology) && !topology.partitions.is_empty();
-    let broker = topology.brokers.get(&finding.broker);
+    let metadata = &snapshot.metadata;
+    let is_known = !snapshot.missing.contains(&MissingData::ClusterMetadata)
+        && !metadata.partitions.is_empty();
+    let broker = metadata.brokers.get(&finding.broker);
     let is_registered = broker.is_some_and(|broker| broker.state != BrokerState::Unregistered);
     let has_replicas = snapshot
         .loads
@@ -743,7 +746,7 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
 /// Returns whether Kafka names a broker only in lists of replicas, and no node gets its answers.
 fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
     let state = snapshot
-        .topology
+        .metadata
         .brokers
         .get(&broker)
         .map(|known| known.state);

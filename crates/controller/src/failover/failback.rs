@@ -85,7 +85,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
     };
 
     // Until all its replicas are in sync, the loss of another broker can stop partitions.
-    let is_in_sync = is_in_sync(broker, &snapshot.topology);
+    let is_in_sync = is_in_sync(broker, &snapshot.metadata);
     // An operator's undo leaves out the partitions whose order is right already.
     if original.is_empty()
         || (restored == Restored::ByOperator && is_all_restored(&original, snapshot))
@@ -126,7 +126,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
             let exists = original
                 .iter()
                 .flat_map(|original| original.partitions.iter())
-                .any(|id| snapshot.topology.partitions.contains_key(&id));
+                .any(|id| snapshot.metadata.partitions.contains_key(&id));
             let is_failback =
                 restored == Restored::No && exists && is_all_restored(&original, snapshot);
             let resolution = if is_failback {
@@ -178,5 +178,5 @@ fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bo
     let state = round.step.state;
     let is_recent = healthy_for(broker, round.snapshot)
         .is_none_or(|healthy_for| healthy_for < LOST_REPLICAS_REMEMBERED_FOR);
-    is_recent && state.has_lost_replicas_with(broker, &round.snapshot.topology)
+    is_recent && state.has_lost_replicas_with(broker, &round.snapshot.metadata)
 }

@@ -321,7 +321,7 @@ mod tests {
     use tanist_model::failover::decision::NoPlan;
     use tanist_model::failover::finding_kind::FindingKind;
 
-    const ONE: Inaction = Inaction::NoPlan(NoPlan::TopologyUnknown);
+    const ONE: Inaction = Inaction::NoPlan(NoPlan::MetadataUnknown);
     const OTHER: Inaction = Inaction::NothingToDo(FindingKind::BrokerRecovering);
 
     fn after(ms: u64) -> Timestamp {

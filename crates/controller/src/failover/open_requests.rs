@@ -24,7 +24,7 @@ use tanist_model::failover::observation::ProbeRequest;
 use tanist_model::failover::outcome::Outcome;
 use tanist_model::failover::plan::Origin;
 use tanist_model::failover::ruling::GuardRuling;
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 /// A broker that reaches the controller for this long holds no older request. It tries to forward
 /// one for 60 s. A new connection to the controller can add 30 s, and TCP some more.
@@ -98,7 +98,7 @@ impl OpenRequests {
     /// Asks the next broker for the reassignments, if possible one that reaches the controller.
     fn list_reassignments(&mut self, round: &mut DecisionContext<'_, '_>) {
         let snapshot = round.snapshot;
-        let brokers = &snapshot.topology.brokers;
+        let brokers = &snapshot.metadata.brokers;
 
         let mut excluded: BTreeSet<BrokerId> = brokers
             .keys()
@@ -186,7 +186,7 @@ impl Watch {
         let (ended_at, why) = self.ended?;
         let readings = round.step.observations.tracker.readings();
         let listed_at = readings.reassigning.as_ref()?.0;
-        let read_at = readings.topology.as_ref()?.confirmed_at;
+        let read_at = readings.metadata.as_ref()?.confirmed_at;
 
         let visible_at = ended_at.plus(VISIBLE_AFTER);
         (listed_at >= visible_at && read_at >= visible_at).then_some(why)
@@ -247,7 +247,7 @@ fn removals(
 /// broker is healthy.
 fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
     let snapshot = round.snapshot;
-    let known = &snapshot.topology.partitions;
+    let known = &snapshot.metadata.partitions;
     let partitions: PartitionSet = removals
         .iter()
         .copied()

@@ -18,10 +18,10 @@ const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the leader waits for requested metadata before it asks other brokers. A healthy
 /// broker has answered by then.
-const TOPOLOGY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+const METADATA_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// In a large cluster, it waits this long for each partition. Requests would pile up otherwise.
-const TOPOLOGY_WAIT_PER_PARTITION: Duration = Duration::from_micros(10);
+const METADATA_WAIT_PER_PARTITION: Duration = Duration::from_micros(10);
 
 /// The extra probes that the leader requested last.
 #[derive(Debug, Default)]
@@ -29,9 +29,9 @@ pub(crate) struct ProbeRequests {
     /// When all nodes were asked to ping a broker about which they disagree.
     conflict_probed_at: BTreeMap<BrokerId, Timestamp>,
     /// When metadata was requested that shows whether a broker has crashed or was shut down.
-    topology_requested_at: BTreeMap<BrokerId, Timestamp>,
+    metadata_requested_at: BTreeMap<BrokerId, Timestamp>,
     /// How many requests for that metadata were sent before the last one.
-    topology_retries: usize,
+    metadata_retries: usize,
     /// Whether the newest metadata lacks partitions that a plan may need.
     awaits_partitions: bool,
 }
@@ -46,12 +46,12 @@ impl ProbeRequests {
     ) {
         request_log_ends(context, health, snapshot);
         self.probe_conflicting_views(context, health);
-        self.request_topology(context, health, snapshot);
+        self.request_metadata(context, health, snapshot);
         self.watch_partitions(context, health, snapshot);
     }
 
-    pub(crate) fn awaits_topology(&self) -> bool {
-        !self.topology_requested_at.is_empty() || self.awaits_partitions
+    pub(crate) fn awaits_metadata(&self) -> bool {
+        !self.metadata_requested_at.is_empty() || self.awaits_partitions
     }
 
     /// Keeps the readings fresh on which the next plans depend: those of a failed broker until its
@@ -81,7 +81,7 @@ impl ProbeRequests {
 
         self.awaits_partitions = brokers
             .iter()
-            .any(|broker| !snapshot.topology_scope.covers_broker(*broker));
+            .any(|broker| !snapshot.metadata_scope.covers_broker(*broker));
         if !brokers.is_empty() {
             context
                 .effects
@@ -128,15 +128,15 @@ impl ProbeRequests {
     /// A node requests it by itself when a broker refuses its connection. The leader requests it if
     /// the other nodes saw the failure first, or if the answer was lost. Each request goes to other
     /// brokers than the last one.
-    fn request_topology(
+    fn request_metadata(
         &mut self,
         context: &mut StepContext<'_>,
         health: &ClusterHealth,
         snapshot: &Snapshot,
     ) {
         let now = context.now.at;
-        let awaited = health.brokers_where(|broker| broker.awaits_topology);
-        self.topology_requested_at
+        let awaited = health.brokers_where(|broker| broker.awaits_metadata);
+        self.metadata_requested_at
             .retain(|broker, _| awaited.contains(broker));
 
         let is_requested = awaited.iter().all(|broker| {
@@ -147,28 +147,30 @@ impl ProbeRequests {
             return;
         }
 
-        self.topology_retries = if self.topology_requested_at.is_empty() {
+        self.metadata_retries = if self.metadata_requested_at.is_empty() {
             // The request that this node sent when it saw the failure was the first.
             let saw_failure = awaited
                 .iter()
                 .any(|broker| unreachable_for_me(*broker, context, snapshot).is_some());
             usize::from(saw_failure)
         } else {
-            self.topology_retries.saturating_add(1)
+            self.metadata_retries.saturating_add(1)
         };
 
         let excluded: BTreeSet<BrokerId> = snapshot
-            .topology
+            .metadata
             .brokers
             .keys()
             .copied()
             .filter(|broker| health.of(*broker).contact == Contact::Unreachable)
             .collect();
-        self.topology_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
-        context.effects.push(Effect::Probe(ProbeRequest::Topology {
-            excluded,
-            attempt: self.topology_retries,
-        }));
+        self.metadata_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
+        context
+            .effects
+            .push(Effect::Probe(ProbeRequest::ClusterMetadata {
+                excluded,
+                attempt: self.metadata_retries,
+            }));
     }
 
     fn has_requested_recently(
@@ -177,15 +179,15 @@ impl ProbeRequests {
         now: Timestamp,
         snapshot: &Snapshot,
     ) -> bool {
-        self.topology_requested_at
+        self.metadata_requested_at
             .get(&broker)
-            .is_some_and(|at| now.since(*at) < topology_request_interval(snapshot))
+            .is_some_and(|at| now.since(*at) < metadata_request_interval(snapshot))
     }
 }
 
-fn topology_request_interval(snapshot: &Snapshot) -> Duration {
-    let partitions = u32::try_from(snapshot.topology.partitions.len()).unwrap_or(u32::MAX);
-    TOPOLOGY_REQUEST_INTERVAL.max(TOPOLOGY_WAIT_PER_PARTITION.saturating_mul(partitions))
+fn metadata_request_interval(snapshot: &Snapshot) -> Duration {
+    let partitions = u32::try_from(snapshot.metadata.partitions.len()).unwrap_or(u32::MAX);
+    METADATA_REQUEST_INTERVAL.max(METADATA_WAIT_PER_PARTITION.saturating_mul(partitions))
 }
 
 /// Asks the followers of failing leaders for their log ends.
@@ -215,7 +217,7 @@ fn tracker_has_requested(
     };
 
     // Metadata from before the failure does not help.
-    requested_ago < topology_request_interval(snapshot)
+    requested_ago < metadata_request_interval(snapshot)
         && requested_ago <= health.of(broker).unreachable_for
 }
 

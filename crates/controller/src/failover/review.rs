@@ -231,7 +231,7 @@ pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> Review
     let wall_ms = context.now.wall_ms;
     build_change_brief(
         change,
-        context.topology(),
+        context.metadata(),
         &context.state.brokers,
         policy,
         wall_ms,
@@ -263,7 +263,7 @@ fn failover_choice(context: &StepContext<'_>, subject: PlanContext<'_>) -> Optio
         failed: plan.failed_brokers().map(|(broker, _)| broker).collect(),
         new_leaders: new_leaders(plan),
         risk: plan.risk,
-        has_only_busy_topics: subject.snapshot.topology_scope.has_only_busy_topics(),
+        has_only_busy_topics: subject.snapshot.metadata_scope.has_only_busy_topics(),
     })
 }
 

@@ -17,7 +17,7 @@ use tanist_model::failover::broker_record::{
     BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial,
 };
 use tanist_model::failover::observation::ProbeRequest;
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 use tanist_observe::readings::{IDLE_AFTER, Readings};
 
 /// Records what the evidence changes about each broker with an outage. `failing` are the brokers
@@ -91,7 +91,7 @@ fn judge_trial(
     failing: &[BrokerId],
 ) -> Option<Transition> {
     let id = trial.partition;
-    let known = round.snapshot.topology.partitions.get(&id);
+    let known = round.snapshot.metadata.partitions.get(&id);
     let Some(partition) = known.filter(|known| known.leader == Some(broker)) else {
         let may_still_lead = round.step.state.has_intent(incident) || round.predates_last_plan();
         return (!may_still_lead).then_some(Transition::TrialAbandoned);
@@ -185,7 +185,7 @@ fn is_copied_from(
 
     let readings = round.step.observations.tracker.readings();
     let mut copied_by: BTreeMap<PartitionId, BTreeSet<BrokerId>> = BTreeMap::new();
-    for follower in snapshot.topology.brokers.keys() {
+    for follower in snapshot.metadata.brokers.keys() {
         for (id, source) in readings.copied_by(*follower, since) {
             if source == leader {
                 copied_by.entry(id).or_default().insert(*follower);
@@ -194,7 +194,7 @@ fn is_copied_from(
     }
 
     copied_by.iter().any(|(id, copying)| {
-        let partition = snapshot.topology.partitions.get(id);
+        let partition = snapshot.metadata.partitions.get(id);
         partition.is_some_and(|partition| {
             working_followers(partition, failing)
                 .iter()

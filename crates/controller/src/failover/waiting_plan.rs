@@ -20,7 +20,7 @@ pub(super) fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Sn
     }
 
     let mut old_effects = effects(old);
-    old_effects.retain(|(id, _)| snapshot.topology.partitions.contains_key(id));
+    old_effects.retain(|(id, _)| snapshot.metadata.partitions.contains_key(id));
     let mut new_effects = effects(new);
     if let Origin::Finding { .. } = old.origin {
         new_effects.retain(|(id, _)| pending.known_partitions.contains(id));

@@ -31,7 +31,7 @@ use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::review::{NoReview, Review};
-use tanist_model::kafka::topology::{Topic, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_review::skipped_review;
 
@@ -223,7 +223,7 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
         .collect();
     let topics: BTreeMap<TopicId, Topic> = mentioned
         .into_iter()
-        .filter_map(|id| Some((id, context.topology()?.topics.get(&id)?.clone())))
+        .filter_map(|id| Some((id, context.metadata()?.topics.get(&id)?.clone())))
         .collect();
     let summary = summary(context, id, &change);
     let overlaps = overlapping_changes(context, id, &change);
@@ -293,14 +293,14 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
 /// The partitions of a deleted topic do not count, because the change skips them. A new topic with
 /// the same name has another ID, so the plan does not touch it.
 fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
-    let topology = context.topology();
-    if topology.is_some_and(|topology| has_nothing_left(plan, topology)) {
+    let metadata = context.metadata();
+    if metadata.is_some_and(|metadata| has_nothing_left(plan, metadata)) {
         return false;
     }
 
     let queued = context.state.queued_plans();
-    let expected = topology
-        .map(|topology| expected_replicas(&queued, topology))
+    let expected = metadata
+        .map(|metadata| expected_replicas(&queued, metadata))
         .unwrap_or_default();
 
     plan.steps.iter().all(|step| match step {
@@ -308,17 +308,17 @@ fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
             let current = context.state.settings.get(name);
             current.map(|setting| &setting.value) == from.as_ref()
         }
-        step => topology.is_some_and(|topology| expects(step, topology, &expected)),
+        step => metadata.is_some_and(|metadata| expects(step, metadata, &expected)),
     })
 }
 
 /// Returns whether all topics of a plan are deleted. A demotion or a promotion still decides whether
 /// its brokers get leadership later.
-fn has_nothing_left(plan: &ChangePlan, topology: &Topology) -> bool {
+fn has_nothing_left(plan: &ChangePlan, metadata: &ClusterMetadata) -> bool {
     let mut topics = plan.steps.iter().flat_map(topics_of).peekable();
     !plan.request.demotes_or_promotes()
         && topics.peek().is_some()
-        && topics.all(|topic| !topology.topics.contains_key(&topic))
+        && topics.all(|topic| !metadata.topics.contains_key(&topic))
 }
 
 /// Returns the request of a change without deleted partitions. The planner would refuse a file that
@@ -326,9 +326,9 @@ fn has_nothing_left(plan: &ChangePlan, topology: &Topology) -> bool {
 fn remaining_request(change: &Change, context: &StepContext<'_>) -> ChangeRequest {
     let mut request = change.plan.request.clone();
     if let ChangeRequest::Reassign { replicas } = &mut request
-        && let Some(topology) = context.topology()
+        && let Some(metadata) = context.metadata()
     {
-        let ids: BTreeMap<&str, TopicId> = topology
+        let ids: BTreeMap<&str, TopicId> = metadata
             .topics
             .iter()
             .map(|(id, topic)| (topic.name.as_str(), *id))
@@ -338,7 +338,7 @@ fn remaining_request(change: &Change, context: &StepContext<'_>) -> ChangeReques
                 return false;
             };
             partitions.retain(|&number, _| {
-                topology
+                metadata
                     .partitions
                     .contains_key(&PartitionId { topic, number })
             });
@@ -351,7 +351,7 @@ fn remaining_request(change: &Change, context: &StepContext<'_>) -> ChangeReques
 
 fn expects(
     step: &ChangeStep,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     expected: &BTreeMap<PartitionId, &[BrokerId]>,
 ) -> bool {
     match step {
@@ -359,19 +359,19 @@ fn expects(
             .iter()
             .all(|change| match expected.get(&change.partition) {
                 Some(replicas) => *replicas == change.from.as_slice(),
-                None => topology
+                None => metadata
                     .partitions
                     .get(&change.partition)
                     .is_none_or(|partition| partition.replicas == change.from),
             }),
         ChangeStep::AddPartitions {
             topic, existing, ..
-        } => u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing),
+        } => u32::try_from(metadata.partitions_of(*topic).count()) == Ok(*existing),
         ChangeStep::Recover { partitions } => partitions
             .iter()
-            .filter(|recovery| topology.partitions.contains_key(&recovery.partition))
-            .all(|recovery| recovery.progress(topology) == RecoveryProgress::AwaitsElection),
-        ChangeStep::CreateTopic(topic) => topology
+            .filter(|recovery| metadata.partitions.contains_key(&recovery.partition))
+            .all(|recovery| recovery.progress(metadata) == RecoveryProgress::AwaitsElection),
+        ChangeStep::CreateTopic(topic) => metadata
             .topics
             .values()
             .all(|existing| existing.name != topic.name.text()),
@@ -394,10 +394,10 @@ fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) ->
 fn has_other_copies(
     change: &Change,
     new: &Result<Change, ChangeRefusal>,
-    topology: Option<&Topology>,
+    metadata: Option<&ClusterMetadata>,
 ) -> bool {
     let remaining = change.plan.recoveries().filter(|recovery| {
-        topology.is_none_or(|topology| topology.partitions.contains_key(&recovery.partition))
+        metadata.is_none_or(|metadata| metadata.partitions.contains_key(&recovery.partition))
     });
     new.as_ref()
         .is_ok_and(|new| new.plan.recoveries().ne(remaining))
@@ -881,7 +881,7 @@ impl RequestContext<'_, '_> {
         if self.step.log_time >= expires_at
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
-            || has_other_copies(change, &new, self.step.topology())
+            || has_other_copies(change, &new, self.step.metadata())
             || is_incomplete(change, &new)
         {
             return self.replace_change(id, change, new);

@@ -16,7 +16,7 @@ pub(crate) fn order_dry_run(
     sender: RequestSender,
     request: &OperatorRequest,
 ) {
-    if context.topology().is_none() {
+    if context.metadata().is_none() {
         return context.answer(
             sender,
             OperatorResponse::Refused(RequestRefusal::NoMetadata),

@@ -233,7 +233,7 @@ impl<'b> RequestContext<'_, 'b> {
     /// Returns the answer if the cluster does not have one of these brokers.
     fn unknown_broker(&self, brokers: &BTreeSet<BrokerId>) -> Option<Answered> {
         // If the metadata is not known yet, trust the operator.
-        let known = &self.step.topology()?.brokers;
+        let known = &self.step.metadata()?.brokers;
         if known.is_empty() {
             return None;
         }

@@ -148,7 +148,7 @@ fn find_processes(
 ) -> Result<BTreeSet<KafkaProcess>, RequestRefusal> {
     let readings = context.observations.tracker.readings();
     let current = readings
-        .topology
+        .metadata
         .as_ref()
         .ok_or(RequestRefusal::NoMetadata)?;
     if readings.controller.is_none() {
@@ -158,11 +158,11 @@ fn find_processes(
     let brokers = current
         .loads
         .iter()
-        .filter(|(id, load)| current.topology.is_active(**id) || load.replicas > 0);
+        .filter(|(id, load)| current.metadata.is_active(**id) || load.replicas > 0);
     let controllers = readings
         .voters
         .keys()
-        .filter(|id| !current.topology.brokers.contains_key(&BrokerId(id.0)));
+        .filter(|id| !current.metadata.brokers.contains_key(&BrokerId(id.0)));
     let known: BTreeSet<KafkaProcess> = brokers
         .map(|(id, _)| KafkaProcess::Broker(*id))
         .chain(controllers.copied().map(KafkaProcess::Controller))

@@ -31,7 +31,7 @@ use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability};
 use tanist_model::failover::plan::Plan;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::{MissingData, ReceivedReport, Snapshot};
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 use tanist_observe::partition_health::is_in_sync;
 use tanist_observe::readiness::failover_obstacle;
 use tanist_text::render::audit::access::unknown_setting;
@@ -44,8 +44,8 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         NodeRole::Follower { leader, term } => (Some(leader), term),
         NodeRole::Leaderless(term) => (None, term),
     };
-    let topology = context.observations.tracker.readings().topology.as_ref();
-    let partitions_age = topology
+    let metadata = context.observations.tracker.readings().metadata.as_ref();
+    let partitions_age = metadata
         .map(|current| truncate_to_ms(context.now.at.since(current.cluster_read_at)))
         .unwrap_or_default();
     let brokers = broker_views(context, &snapshot);
@@ -283,11 +283,11 @@ fn incident_view(
         state: incident_state(context.state, id),
         failed_over: incident.has_failed_over
             || !context.state.original_orders_of(broker).is_empty(),
-        seems_recovered: health.finding.is_none() && is_in_sync(broker, &snapshot.topology),
+        seems_recovered: health.finding.is_none() && is_in_sync(broker, &snapshot.metadata),
         failback,
         lost_replicas: context
             .state
-            .lost_replicas(&snapshot.topology)
+            .lost_replicas(&snapshot.metadata)
             .get(&incident.broker)
             .map_or(0, PartitionSet::len),
         open_requests: context
@@ -330,12 +330,12 @@ fn failback_view(
         Some(FailbackDelay::NeedsPerson)
     } else if context
         .state
-        .has_lost_replicas_with(broker, &snapshot.topology)
+        .has_lost_replicas_with(broker, &snapshot.metadata)
     {
         Some(FailbackDelay::LostReplicas)
     } else if context
         .state
-        .failback_lacks_leader(broker, &snapshot.topology)
+        .failback_lacks_leader(broker, &snapshot.metadata)
     {
         Some(FailbackDelay::NoLeader)
     } else if health.keeps_pausing() {
@@ -501,7 +501,7 @@ fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
     plan.partitions_in_undo()
         .filter_map(|partition| {
             snapshot
-                .topology
+                .metadata
                 .topics
                 .get(&partition.topic)
                 .map(|topic| (partition.topic, topic.name.clone()))

@@ -25,7 +25,7 @@ use tanist_model::failover::plan::{Action, Move, Origin, OriginalAssignment, Pla
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 use tanist_observe::partition_health::has_only_some_of;
 
 /// A committed transition that cannot follow the phase of its broker. The leader has a bug.
@@ -88,7 +88,11 @@ impl State {
 
     /// Returns the brokers that have been down for at least [`DOWN_MAX`], or [`SHUT_DOWN_MAX`]
     /// after a controlled shutdown. Leaves out those that are in maintenance or are being drained.
-    pub(crate) fn dead_brokers(&self, now: LogTime, topology: &Topology) -> BTreeSet<BrokerId> {
+    pub(crate) fn dead_brokers(
+        &self,
+        now: LogTime,
+        metadata: &ClusterMetadata,
+    ) -> BTreeSet<BrokerId> {
         let mut dead = BTreeSet::new();
         for (broker, outage) in self.outages() {
             let down_max = match outage.cause {
@@ -96,7 +100,7 @@ impl State {
                 kind if kind.is_failure() => DOWN_MAX,
                 _ => continue,
             };
-            if !topology.is_active(broker) && now.since(outage.failed_at) >= down_max {
+            if !metadata.is_active(broker) && now.since(outage.failed_at) >= down_max {
                 dead.insert(broker);
             }
         }
@@ -139,11 +143,15 @@ impl State {
     }
 
     /// Returns whether partitions lack replicas that they had before the failover of a broker.
-    pub(crate) fn has_lost_replicas_with(&self, broker: BrokerId, topology: &Topology) -> bool {
+    pub(crate) fn has_lost_replicas_with(
+        &self,
+        broker: BrokerId,
+        metadata: &ClusterMetadata,
+    ) -> bool {
         self.original_orders
             .iter()
             .filter(|(_, order)| order.moved_for.contains(&broker))
-            .any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
+            .any(|(partition, order)| has_only_some_of(&order.replicas, partition, metadata))
     }
 
     /// Returns whether Tanist will plan a trial of a suspected broker by itself. Otherwise, the
@@ -164,9 +172,13 @@ impl State {
     }
 
     /// Returns whether the failback of a broker includes a partition without a leader.
-    pub(crate) fn failback_lacks_leader(&self, broker: BrokerId, topology: &Topology) -> bool {
+    pub(crate) fn failback_lacks_leader(
+        &self,
+        broker: BrokerId,
+        metadata: &ClusterMetadata,
+    ) -> bool {
         self.orders_restored_by(broker)
-            .filter_map(|(id, _)| topology.partitions.get(id))
+            .filter_map(|(id, _)| metadata.partitions.get(id))
             .any(|partition| partition.leader.is_none())
     }
 
@@ -495,7 +507,7 @@ impl State {
         for id in &snapshot.reassigning {
             let (Some(order), Some(partition)) = (
                 self.original_orders.get(id),
-                snapshot.topology.partitions.get(id),
+                snapshot.metadata.partitions.get(id),
             ) else {
                 continue;
             };

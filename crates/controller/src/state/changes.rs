@@ -14,7 +14,7 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::outcome::{NotSentReason, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{Action, Plan};
-use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 use tanist_model::settings::changeable::ChangedSetting;
 
 use super::State;
@@ -129,9 +129,9 @@ impl State {
     /// only what the broker had afterwards.
     pub(crate) fn replicas_to_return(
         &self,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
     ) -> BTreeMap<BrokerId, PartitionSet> {
-        let mut lost = self.lost_replicas(topology);
+        let mut lost = self.lost_replicas(metadata);
         let since = self
             .outages()
             .filter_map(|(broker, _)| self.repair(broker))

@@ -13,13 +13,17 @@ use tanist_model::change::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_record::Eligibility;
-use tanist_model::kafka::topology::{Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 
 use super::State;
 
 impl State {
     /// Returns which brokers new plans have to spare.
-    pub(crate) fn planned_work(&self, now: LogTime, topology: Option<&Topology>) -> PlannedWork {
+    pub(crate) fn planned_work(
+        &self,
+        now: LogTime,
+        metadata: Option<&ClusterMetadata>,
+    ) -> PlannedWork {
         // If the preferred leader has failed, only its failback may give it the partition again.
         let mut orders_before_demotion = self.orders_before_demotion.clone();
         orders_before_demotion.retain(|id, order| !self.awaits_failback(id, order));
@@ -33,8 +37,8 @@ impl State {
             }
         }
 
-        let lost_replicas = topology
-            .map(|topology| self.replicas_to_return(topology))
+        let lost_replicas = metadata
+            .map(|metadata| self.replicas_to_return(metadata))
             .unwrap_or_default();
         let recovering = self
             .brokers
@@ -49,8 +53,8 @@ impl State {
             maintenance: self.active_maintenance(now),
             demoted,
             recovering,
-            dead: topology
-                .map(|topology| self.dead_brokers(now, topology))
+            dead: metadata
+                .map(|metadata| self.dead_brokers(now, metadata))
                 .unwrap_or_default(),
             orders_before_demotion,
             lost_replicas,
@@ -72,11 +76,11 @@ impl State {
     pub(crate) fn partitions_to_promote(
         &self,
         brokers: &BTreeSet<BrokerId>,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
     ) -> Vec<PartitionId> {
         let mut left = Vec::new();
         for (id, order) in &self.orders_before_demotion {
-            let Some(partition) = topology.partitions.get(id) else {
+            let Some(partition) = metadata.partitions.get(id) else {
                 continue;
             };
 

@@ -9,7 +9,7 @@ use tanist_model::audit::chunk::ChunkError;
 use tanist_model::basics::canonical_json::CanonicalError;
 use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::ruling::GuardRuling;
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 use tanist_model::audit::record::{RECORD_VERSION, Withdrawal};
 use tanist_model::basics::ids::{

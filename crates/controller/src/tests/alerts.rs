@@ -12,7 +12,7 @@ use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId, Term};
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::kafka::login::LoginProblems;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::AlertText;
@@ -175,7 +175,7 @@ fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
         "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n\
          n2 metadata b3 lagging 99 records 99\nn3 metadata b3 lagging 99 records 99\n",
     );
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.leader = Some(BrokerId(2));
         partition.isr = [BrokerId(2)].into();
     }
@@ -192,7 +192,7 @@ fn alert_names_the_leader_from_which_followers_do_not_copy() {
     let mut world = failing_over();
     world.peers_say(GONE);
     world.live(Duration::from_secs(20));
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.leader = Some(BrokerId(2));
         partition.isr = [BrokerId(2)].into();
     }
@@ -204,7 +204,7 @@ fn alert_names_the_leader_from_which_followers_do_not_copy() {
 
     // The last broker dies, so no broker leads these partitions any more.
     world
-        .topology
+        .metadata
         .partitions
         .values_mut()
         .for_each(|partition| partition.leader = None);
@@ -465,8 +465,8 @@ fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
 #[test]
 fn unregistered_broker_raises_a_ticket() {
     let mut world = auto();
-    world.topology.brokers.get_mut(&BrokerId(3)).unwrap().state = BrokerState::Unregistered;
-    world.report_topology();
+    world.metadata.brokers.get_mut(&BrokerId(3)).unwrap().state = BrokerState::Unregistered;
+    world.report_metadata();
     world.commit_for_seconds(15);
     assert_eq!(
         active(&world),
@@ -508,8 +508,8 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
     let down = "b1 has crashed, and other brokers have taken over";
     assert_eq!(active(&world), [format!("Ticket inc-4: {down}")]);
     world.revive();
-    world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
-    for partition in world.topology.partitions.values_mut() {
+    world.metadata.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
+    for partition in world.metadata.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
 
@@ -518,7 +518,7 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
         active(&world),
         ["Information inc-4: b1 is back, but not all of its replicas are in sync yet"]
     );
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.isr.insert(VICTIM);
     }
 

@@ -49,10 +49,10 @@ impl World {
     }
 
     fn move_partition(&mut self) {
-        for partition in self.topology.partitions.values_mut() {
+        for partition in self.metadata.partitions.values_mut() {
             partition.replicas.rotate_left(1);
         }
-        self.report_topology();
+        self.report_metadata();
     }
 
     /// Reads the log directories of all brokers while producers write this to their leaders, in
@@ -63,14 +63,14 @@ impl World {
         for seconds in [0, 2] {
             for (broker, traffic) in (1..).map(BrokerId).zip(traffic) {
                 let led = self
-                    .topology
+                    .metadata
                     .partitions
                     .values()
                     .filter(|partition| partition.leader == Some(broker))
                     .count();
                 let size = start + seconds * traffic * 1_000_000 / u64::try_from(led).unwrap();
                 let replica_bytes = self
-                    .topology
+                    .metadata
                     .partitions
                     .keys()
                     .map(|id| (*id, size))
@@ -93,7 +93,7 @@ impl World {
     }
 
     fn leader_of(&self, number: i32) -> Option<BrokerId> {
-        self.topology.partitions[&partition(number)].leader
+        self.metadata.partitions[&partition(number)].leader
     }
 
     fn effects(&self) -> Vec<&ChangeEffect> {
@@ -427,7 +427,7 @@ fn recovery_cancels_a_waiting_change_and_says_so() {
 /// Returns a world in which this request for the topic is approved, but Tanist is paused.
 fn approved_in_a_pause(request: impl FnOnce(TopicName) -> ChangeRequest) -> World {
     let mut world = in_mode(Mode::Approve);
-    let topic = world.topology.topics[&partition(0).topic]
+    let topic = world.metadata.topics[&partition(0).topic]
         .name
         .parse()
         .unwrap();
@@ -453,12 +453,12 @@ fn approved_in_a_pause(request: impl FnOnce(TopicName) -> ChangeRequest) -> Worl
 /// Lets another tool add a partition, and ends the pause. Returns the replacement of the change.
 fn resume_with_another_partition(world: &mut World) -> Change {
     let (old, _) = world.change();
-    let existing = world.topology.partitions_of(partition(0).topic).count();
+    let existing = world.metadata.partitions_of(partition(0).topic).count();
     let next = partition(i32::try_from(existing).unwrap());
-    let partitions = &mut world.topology.partitions;
+    let partitions = &mut world.metadata.partitions;
     let like_first = partitions[&partition(0)].clone();
     partitions.insert(next, like_first);
-    world.report_topology();
+    world.report_metadata();
     world.request_body(4, RequestBody::Resume);
     world.live(Duration::from_secs(15));
 
@@ -483,12 +483,12 @@ fn new_plan_with_a_new_warning_needs_a_new_approval() {
 
     // A Kafka Streams application has started, and its internal topic has ten partitions.
     let changelog = TopicId([9; 16]);
-    let mut topic = world.topology.topics[&partition(0).topic].clone();
+    let mut topic = world.metadata.topics[&partition(0).topic].clone();
     topic.name = "shop-totals-changelog".to_owned();
-    world.topology.topics.insert(changelog, topic);
+    world.metadata.topics.insert(changelog, topic);
     for number in 0..10 {
-        let like_first = world.topology.partitions[&partition(0)].clone();
-        world.topology.partitions.insert(
+        let like_first = world.metadata.partitions[&partition(0)].clone();
+        world.metadata.partitions.insert(
             PartitionId {
                 topic: changelog,
                 number,
@@ -514,7 +514,7 @@ fn new_plan_for_replicas_asks_for_a_person_with_an_alert() {
     assert!(matches!(new.status, ChangeStatus::AwaitingApproval { .. }));
     assert_eq!(
         new.plan.replica_changes().count(),
-        world.topology.partitions.len()
+        world.metadata.partitions.len()
     );
     assert!(
         world

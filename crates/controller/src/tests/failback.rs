@@ -72,7 +72,7 @@ fn failback_has_failed() -> World {
 fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
     let mut world = failback_has_failed();
     assert_eq!(endings(&world), []);
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.replicas.retain(|replica| *replica != VICTIM);
         partition.replicas.push(BrokerId(4));
         partition.isr.remove(&VICTIM);
@@ -184,7 +184,7 @@ fn waits(world: &World) -> Vec<&'static str> {
 fn late_failback_is_recorded_now_and_then() {
     let mut world = failed_over(quick_failback(Mode::Auto));
     world.revive_as(UNSTABLE);
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
 
@@ -277,14 +277,14 @@ fn incident_closes_as_recovered_if_tanist_changed_nothing() {
 #[test]
 fn incident_closes_if_its_broker_leaves_the_cluster() {
     let mut world = failed_over(quick_failback(Mode::Auto));
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
         partition.replicas.retain(|replica| *replica != VICTIM);
     }
 
     world.live(Duration::from_secs(2));
     assert_eq!(endings(&world), []);
-    world.topology.brokers.remove(&VICTIM);
+    world.metadata.brokers.remove(&VICTIM);
     world.live(Duration::from_secs(2));
     assert_eq!(endings(&world), [Resolution::BrokerRemoved]);
     assert!(world.controller.state().incidents.is_empty());
@@ -296,7 +296,7 @@ fn incident_closes_if_its_broker_leaves_the_cluster() {
 fn undo_is_refused_while_the_broker_is_out_of_sync() {
     let mut world = failed_over(quick_failback(Mode::Auto));
     let incident = world.first_incident();
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
 
@@ -308,7 +308,7 @@ fn undo_is_refused_while_the_broker_is_out_of_sync() {
             incident: IncidentId(99),
         },
     );
-    let all = world.topology.partitions.keys().copied().collect();
+    let all = world.metadata.partitions.keys().copied().collect();
     let why = NoPlan::NotReadyToRestore(RestoreObstacle::NotInSync(VICTIM), all);
     let refused = OperatorResponse::Refused(RequestRefusal::NoPlan(why));
 

@@ -14,7 +14,7 @@ use tanist_model::failover::decision::Decision;
 use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
 use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::{ModelReply, ReviewAnswer, ReviewVerdict};
-use tanist_model::kafka::topology::{BrokerState, Partition};
+use tanist_model::kafka::metadata::{BrokerState, Partition};
 use tanist_model::operator::request::RequestBody;
 
 /// The broker has been down for seconds, and does not fetch metadata records.
@@ -152,8 +152,8 @@ pub(super) fn record_of_n2(
 
 /// Kafka fences the broker.
 pub(super) fn fence(world: &mut World) {
-    world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Fenced;
-    for partition in world.topology.partitions.values_mut() {
+    world.metadata.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Fenced;
+    for partition in world.metadata.partitions.values_mut() {
         partition
             .isr
             .retain(|broker| *broker != VICTIM || partition.replicas.len() == 1);

@@ -35,9 +35,9 @@ fn note_connection(world: &mut World, event: ConnectionEvent) {
 }
 
 fn add_partitions(world: &mut World, total: i32) {
-    let known = world.topology.partitions[&partition(0)].clone();
+    let known = world.metadata.partitions[&partition(0)].clone();
     let more = (6..total).map(|number| (partition(number), known.clone()));
-    world.topology.partitions.extend(more);
+    world.metadata.partitions.extend(more);
 }
 
 fn first_choice(world: &World) -> LeaderChoice {
@@ -111,7 +111,7 @@ fn partitions_seen_after_the_first_sign_are_read_once() {
     let mut world = auto();
     note_connection(&mut world, ConnectionEvent::Closed);
     add_partitions(&mut world, 10);
-    world.report_topology();
+    world.report_metadata();
     world.kill_and_commit();
     assert_eq!(reads(&world), [[6], [4]]);
 }
@@ -125,10 +125,10 @@ fn first_plan_after_a_new_epoch_can_compare_the_log_ends() {
 
     // No decision round runs until the commit, so the first one with the new epoch makes the plan.
     world.request_body(2, RequestBody::Resume);
-    for known in world.topology.partitions.values_mut() {
+    for known in world.metadata.partitions.values_mut() {
         known.leader_epoch.0 += 1;
     }
-    world.report_topology();
+    world.report_metadata();
     world.commit();
 
     assert_eq!(world.sent.len(), 1);
@@ -137,7 +137,7 @@ fn first_plan_after_a_new_epoch_can_compare_the_log_ends() {
     let end = snapshot.fresh_log_ends.get(&partition(0), BrokerId(2));
     assert_eq!(
         end.unwrap().leader_epoch,
-        Some(world.topology.partitions[&partition(0)].leader_epoch)
+        Some(world.metadata.partitions[&partition(0)].leader_epoch)
     );
 }
 

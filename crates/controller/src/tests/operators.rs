@@ -251,12 +251,12 @@ fn copying(id: ChangeId) -> World {
     );
 
     world
-        .topology
+        .metadata
         .partitions
         .get_mut(&partition(0))
         .unwrap()
         .reassigning = true;
-    world.report_topology();
+    world.report_metadata();
     world.install(state);
     world.event(Event::Role(FOLLOWER));
     world.event(Event::Role(NodeRole::Leader(Term(5))));
@@ -542,13 +542,13 @@ fn expired_plan_cannot_be_approved() {
 #[test]
 fn approval_of_a_replaced_plan_names_the_new_plan() {
     let (mut world, plan) = awaiting_approval();
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition
             .isr
             .remove(&tanist_model::basics::ids::BrokerId(2));
     }
 
-    world.report_topology();
+    world.report_metadata();
     world.request_and_commit(1, approve(plan));
     let [
         (
@@ -580,11 +580,11 @@ fn approval_of_a_replaced_plan_names_the_new_plan() {
 #[test]
 fn approval_request_is_withdrawn_if_no_replica_can_lead() {
     let (mut world, plan) = awaiting_approval();
-    for partition in world.topology.partitions.values_mut() {
+    for partition in world.metadata.partitions.values_mut() {
         partition.isr = [VICTIM].into();
     }
 
-    world.report_topology();
+    world.report_metadata();
     world.pass_and_commit(Duration::from_millis(250));
     assert_eq!(
         (pending_approvals(&world), withdrawn(&world)),

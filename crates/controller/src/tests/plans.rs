@@ -19,7 +19,7 @@ use tanist_model::failover::fast_failover::{OpenRequest, RequestEnd};
 use tanist_model::failover::observation::Fact;
 use tanist_model::failover::outcome::{FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Candidate, CandidateResult, Ineligible};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::request::RequestBody;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
 
 fn request_held_by_b2(world: &World) -> OpenRequest {
     OpenRequest {
-        partitions: world.topology.partitions.keys().copied().collect(),
+        partitions: world.metadata.partitions.keys().copied().collect(),
         held_by: [BrokerId(2)].into(),
     }
 }
@@ -186,25 +186,25 @@ fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
 }
 
 /// Returns the result of a read-back from two brokers, of which these have answered.
-fn of_two(topologies: Vec<Topology>) -> ReadBackResult {
+fn of_two(metadata_views: Vec<ClusterMetadata>) -> ReadBackResult {
     ReadBackResult {
-        topologies,
-        topologies_wanted: 2,
+        metadata_views,
+        metadata_wanted: 2,
     }
 }
 
-/// Runs a plan, and answers its read-backs with `views` of the topologies before and after it.
+/// Runs a plan, and answers its read-backs with `views` of the metadata before and after it.
 /// Returns the recorded outcomes with the last stage of their timelines.
 fn read_back_as(
-    views: fn(&Topology, &Topology) -> ReadBackResult,
+    views: fn(&ClusterMetadata, &ClusterMetadata) -> ReadBackResult,
     span: Duration,
 ) -> Vec<(OutcomeStatus, Option<FailoverStage>)> {
     let mut world = failing_over();
-    let before = world.topology.clone();
+    let before = world.metadata.clone();
     world.done();
     for _ in 0..=span.as_millis() / 250 {
         while let Some(operation) = world.read_backs.pop() {
-            let views = views(&before, &world.topology);
+            let views = views(&before, &world.metadata);
             world.event(Event::ReadBack {
                 operation,
                 result: views,
@@ -228,9 +228,10 @@ fn read_back_as(
 
 #[test]
 fn change_seen_by_one_of_two_brokers_is_not_verified() {
-    let one_lags = |before: &Topology, now: &Topology| of_two(vec![now.clone(), before.clone()]);
+    let one_lags =
+        |before: &ClusterMetadata, now: &ClusterMetadata| of_two(vec![now.clone(), before.clone()]);
     assert_eq!(read_back_as(one_lags, SECOND), []);
-    let both = |_: &Topology, now: &Topology| of_two(vec![now.clone(), now.clone()]);
+    let both = |_: &ClusterMetadata, now: &ClusterMetadata| of_two(vec![now.clone(), now.clone()]);
     assert_eq!(
         read_back_as(both, SECOND),
         [(OutcomeStatus::Done, Some(FailoverStage::Verified))]
@@ -245,7 +246,7 @@ fn change_seen_by_one_of_two_brokers_is_not_verified() {
 }
 
 /// Somebody has replaced the failed broker in all replica lists.
-fn replaced_victim(now: &Topology) -> Topology {
+fn replaced_victim(now: &ClusterMetadata) -> ClusterMetadata {
     let mut taken = now.clone();
     for partition in taken.partitions.values_mut() {
         partition
@@ -260,7 +261,7 @@ fn replaced_victim(now: &Topology) -> Topology {
 
 #[test]
 fn plan_after_which_a_replica_is_lost_is_not_done() {
-    let without_victim = |_: &Topology, now: &Topology| {
+    let without_victim = |_: &ClusterMetadata, now: &ClusterMetadata| {
         let mut now = now.clone();
         now.partitions
             .values_mut()
@@ -275,12 +276,14 @@ fn plan_after_which_a_replica_is_lost_is_not_done() {
 
 #[test]
 fn plan_succeeds_if_another_tool_reassigned_its_partitions() {
-    let both = |_: &Topology, now: &Topology| of_two(vec![replaced_victim(now); 2]);
+    let both = |_: &ClusterMetadata, now: &ClusterMetadata| of_two(vec![replaced_victim(now); 2]);
     assert_eq!(
         read_back_as(both, SECOND),
         [(OutcomeStatus::Done, Some(FailoverStage::Verified))]
     );
-    let one = |_: &Topology, now: &Topology| of_two(vec![replaced_victim(now), now.clone()]);
+    let one = |_: &ClusterMetadata, now: &ClusterMetadata| {
+        of_two(vec![replaced_victim(now), now.clone()])
+    };
     assert_eq!(
         read_back_as(one, SECOND),
         [],
@@ -290,16 +293,16 @@ fn plan_succeeds_if_another_tool_reassigned_its_partitions() {
 
 #[test]
 fn one_broker_verifies_a_plan_if_no_other_answers() {
-    let one_of_two = |_: &Topology, now: &Topology| of_two(vec![now.clone()]);
+    let one_of_two = |_: &ClusterMetadata, now: &ClusterMetadata| of_two(vec![now.clone()]);
     assert_eq!(read_back_as(one_of_two, SECOND), []);
     let by_one = [(OutcomeStatus::Done, Some(FailoverStage::VerifiedByOne))];
     assert_eq!(read_back_as(one_of_two, SECOND * 6), by_one);
-    let the_only_one = |_: &Topology, now: &Topology| ReadBackResult {
-        topologies: vec![now.clone()],
-        topologies_wanted: 1,
+    let the_only_one = |_: &ClusterMetadata, now: &ClusterMetadata| ReadBackResult {
+        metadata_views: vec![now.clone()],
+        metadata_wanted: 1,
     };
     assert_eq!(read_back_as(the_only_one, SECOND), by_one);
-    let no_answer = |_: &Topology, _: &Topology| of_two(Vec::new());
+    let no_answer = |_: &ClusterMetadata, _: &ClusterMetadata| of_two(Vec::new());
     assert_eq!(
         read_back_as(no_answer, SECOND * 6)[0].0,
         OutcomeStatus::Unknown
@@ -327,7 +330,7 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
     assert_eq!(
         actions(&world),
         1,
-        "the old topology still shows the old leader"
+        "the old metadata still shows the old leader"
     );
     world.pass_and_commit(Duration::from_secs(2));
     assert_eq!(actions(&world), 1, "the new one shows the new leaders");

@@ -24,17 +24,17 @@ const TWO_SEEN_BY_OTHERS: &str = "n2 sees b1 refused 110ms sent 5s\n\
                                   n3 sees b2 refused 50ms sent 5s\n";
 
 /// A leader that read the metadata 300 ms ago.
-fn topology_from_brokers() -> World {
+fn metadata_from_brokers() -> World {
     let mut world = auto();
     world.poll();
     world.skip(Duration::from_millis(300));
     world
 }
 
-/// The attempt number of each topology request.
+/// The attempt number of each metadata request.
 fn attempts(world: &World) -> Vec<usize> {
     world
-        .topology_requests
+        .metadata_requests
         .iter()
         .map(|(attempt, _)| *attempt)
         .collect()
@@ -76,14 +76,14 @@ fn conflicting_views_make_all_nodes_ping_every_second() {
 }
 
 #[test]
-fn failure_seen_by_other_nodes_requests_topology_at_once() {
-    let mut world = topology_from_brokers();
+fn failure_seen_by_other_nodes_requests_metadata_at_once() {
+    let mut world = metadata_from_brokers();
     world.peers_say(SEEN_BY_OTHERS);
-    assert_eq!(world.topology_requests, [(0, BTreeSet::from([VICTIM]))]);
+    assert_eq!(world.metadata_requests, [(0, BTreeSet::from([VICTIM]))]);
     world.commit();
     assert!(!world.kinds().contains(&"opened"));
     world.skip(Duration::from_millis(5));
-    world.report_topology();
+    world.report_metadata();
     world.commit();
     assert!(
         world.kinds().contains(&"opened") && !world.sent.is_empty(),
@@ -93,11 +93,11 @@ fn failure_seen_by_other_nodes_requests_topology_at_once() {
 }
 
 #[test]
-fn unanswered_topology_request_is_repeated_for_a_second() {
-    let mut world = topology_from_brokers();
+fn unanswered_metadata_request_is_repeated_for_a_second() {
+    let mut world = metadata_from_brokers();
     world.peers_say(SEEN_BY_OTHERS);
     world.tick_after(Duration::from_millis(150));
-    assert_eq!(world.topology_requests.len(), 1);
+    assert_eq!(world.metadata_requests.len(), 1);
     world.tick_after(Duration::from_millis(250));
     assert_eq!(
         attempts(&world),
@@ -106,17 +106,17 @@ fn unanswered_topology_request_is_repeated_for_a_second() {
     );
 
     world.tick_after(Duration::from_millis(600));
-    let asked = world.topology_requests.len();
+    let asked = world.metadata_requests.len();
     world.peers_say(SEEN_FOR_LONG);
     world.tick_after(Duration::from_millis(250));
-    assert_eq!(world.topology_requests.len(), asked);
+    assert_eq!(world.metadata_requests.len(), asked);
     world.commit();
     assert!(world.kinds().contains(&"opened"), "{:?}", world.kinds());
 }
 
 #[test]
-fn second_failure_requests_topology_again() {
-    let mut world = topology_from_brokers();
+fn second_failure_requests_metadata_again() {
+    let mut world = metadata_from_brokers();
     world.peers_say(SEEN_BY_OTHERS);
     world.skip(Duration::from_millis(60));
     world.peers_say(TWO_SEEN_BY_OTHERS);
@@ -124,12 +124,12 @@ fn second_failure_requests_topology_again() {
         (0, BTreeSet::from([VICTIM])),
         (1, BTreeSet::from([VICTIM, BrokerId(2)])),
     ];
-    assert_eq!(world.topology_requests, asked);
+    assert_eq!(world.metadata_requests, asked);
 }
 
 #[test]
 fn unanswered_metadata_request_goes_to_other_brokers() {
-    let mut world = topology_from_brokers();
+    let mut world = metadata_from_brokers();
     world.lose(VICTIM);
     assert_eq!(attempts(&world), [0], "after the second refused connection");
     world.peers_say(SEEN_BY_OTHERS);

@@ -1,4 +1,4 @@
-//! The outcome of a plan whose leader was lost, according to the topology.
+//! The outcome of a plan whose leader was lost, according to the metadata.
 
 use expect_test::{Expect, expect};
 
@@ -7,12 +7,12 @@ use tanist_failover::evaluate::evaluate;
 use tanist_failover::fixture::{PLAIN, REFUSED, parse};
 use tanist_model::failover::outcome::StepStatus;
 
-/// Makes the plan for a fixture. Compares its outcome in a later topology with `expected`.
+/// Makes the plan for a fixture. Compares its outcome in later metadata with `expected`.
 fn check(fixture: &str, later: &str, expected: Expect) {
     let (snapshot, policy) = parse(fixture);
     let planned = evaluate(&snapshot, &policy).remove(0).planned;
     let (plan, digest) = planned.plan().expect("a plan");
-    let outcome = reconciled_outcome(plan, digest, &parse(later).0.topology);
+    let outcome = reconciled_outcome(plan, digest, &parse(later).0.metadata);
     let step = |status: &StepStatus| match status {
         StepStatus::Done { refused: not, .. } if not.is_empty() => "done".to_owned(),
         StepStatus::Done {
@@ -96,17 +96,17 @@ fn unregister_step_is_done_if_the_broker_is_unregistered() {
     let alone = format!("{PLAIN}{CRASHED}broker b4\n")
         .replace("lagging 1 records 1", "caught-up records 1")
         .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
-    let topology = "broker b2\nbroker b3\nbroker b4\np0..p5 led b2 of 1,2,3 isr 2,3\n";
-    check(&alone, topology, expect!["Unknown: Unanswered"]);
+    let metadata = "broker b2\nbroker b3\nbroker b4\np0..p5 led b2 of 1,2,3 isr 2,3\n";
+    check(&alone, metadata, expect!["Unknown: Unanswered"]);
     check(
         &alone,
-        &format!("{topology}broker b1 fenced\n"),
+        &format!("{metadata}broker b1 fenced\n"),
         expect!["NotDone: not sent"],
     );
 
     check(
         &alone,
-        &format!("{topology}broker b1 unregistered\n"),
+        &format!("{metadata}broker b1 unregistered\n"),
         expect!["Done: done"],
     );
 }

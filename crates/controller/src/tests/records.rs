@@ -199,7 +199,7 @@ fn loss_and_return_of_metadata_are_each_logged_once() {
     let warning = "this node cannot check the cluster metadata (no answer): check that Kafka is \
                    running, and that this node can reach its addresses";
     assert_eq!(world.warned, [warning]);
-    world.report_topology();
+    world.report_metadata();
     world.tick_after(Duration::from_secs(1));
     assert_eq!(
         world.warned,

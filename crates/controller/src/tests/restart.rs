@@ -13,7 +13,7 @@ use tanist_model::change::restart::{
     GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartOptions, RestartPhase,
     RestartStatus, RestartStep, RestartStop,
 };
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::request::RequestBody;
 
 const B1: KafkaProcess = KafkaProcess::Broker(VICTIM);
@@ -69,7 +69,7 @@ impl World {
     }
 
     fn victim_leads(&self) -> bool {
-        self.topology
+        self.metadata
             .partitions
             .values()
             .any(|partition| partition.leader == Some(VICTIM))
@@ -151,7 +151,7 @@ fn restart_by_a_call_that_died_counts_after_the_resume() {
         world.restart().processes[&B1],
         RestartPhase::CommandEnded { went_down: true }
     );
-    world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
+    world.metadata.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
     world.revive();
     world.live(Duration::from_secs(20));
     assert!(world.restart().processes[&B1] == RestartPhase::Restarted && world.victim_leads());

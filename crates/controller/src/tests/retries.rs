@@ -117,7 +117,7 @@ fn controller_election_does_not_use_up_attempts() {
     let mut world = failing_over();
     let observe = |world: &mut World| {
         world.kill();
-        world.report_topology();
+        world.report_metadata();
     };
     in_vain(&mut world, Duration::from_secs(8), &ELECTING, observe);
     let tries = world.outcomes().len();

@@ -24,15 +24,15 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd, Observation,
-    OffsetsReading, PingOutcome, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope,
-    TopologyReading,
+    ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd,
+    MetadataReading, Observation, OffsetsReading, PingOutcome, ProbeError, ProbeKind, ProbeRequest,
+    QuorumReading, ReadScope,
 };
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Action, PlanDigest, Step};
 use tanist_model::failover::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
 use tanist_model::kafka::login::LoginProblems;
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_review::skipped_review;
@@ -59,7 +59,7 @@ pub(super) struct Sent {
 /// A controller, its surroundings, and its effects so far.
 pub(super) struct World {
     pub(super) controller: Controller,
-    pub(super) topology: Topology,
+    pub(super) metadata: ClusterMetadata,
     /// The cluster as the other nodes see it, in lines of a fixture.
     fixture: &'static str,
     ms: u64,
@@ -74,8 +74,8 @@ pub(super) struct World {
     pub(super) read_backs: Vec<OperationId>,
     /// The extra pings: which node, which broker.
     pub(super) pinged: Vec<(NodeId, BrokerId)>,
-    /// The topology requests, with attempt number and excluded brokers.
-    pub(super) topology_requests: Vec<(usize, BTreeSet<BrokerId>)>,
+    /// The metadata requests, with attempt number and excluded brokers.
+    pub(super) metadata_requests: Vec<(usize, BTreeSet<BrokerId>)>,
     /// The answers that followers have not sent yet, because they are in `late_ends`.
     held_log_ends: Vec<FreshLogEndsReading>,
     /// The brokers that have yet to answer a sample.
@@ -138,15 +138,15 @@ impl World {
         Self::leading_of(PLAIN, policy, LlmReview::Off)
     }
 
-    /// The same for a certain topology.
-    pub(super) fn leading_of(topology: &'static str, policy: Policy, review: LlmReview) -> Self {
-        let mut world = Self::starting(topology, policy, review);
+    /// The same for certain metadata.
+    pub(super) fn leading_of(metadata: &'static str, policy: Policy, review: LlmReview) -> Self {
+        let mut world = Self::starting(metadata, policy, review);
         world.event(Event::Role(NodeRole::Leader(TERM)));
         world.commit();
         world
     }
 
-    fn starting(seen_topology: &'static str, policy: Policy, review: LlmReview) -> Self {
+    fn starting(seen_metadata: &'static str, policy: Policy, review: LlmReview) -> Self {
         let options = ControllerOptions {
             me: NodeId(1),
             voters: (1..=3).map(NodeId).collect(),
@@ -159,12 +159,12 @@ impl World {
             pause_file: PauseFile::Absent,
         };
 
-        let mut topology = parse(seen_topology).0.topology.as_ref().clone();
-        topology.cluster = ClusterId("calm".to_owned());
+        let mut metadata = parse(seen_metadata).0.metadata.as_ref().clone();
+        metadata.cluster = ClusterId("calm".to_owned());
         let mut world = Self {
             controller: Controller::new(options, State::default()),
-            topology,
-            fixture: seen_topology,
+            metadata,
+            fixture: seen_metadata,
             ms: 100_000,
             poll_due: 101_000,
             raft: 0,
@@ -173,7 +173,7 @@ impl World {
             sent: Vec::new(),
             read_backs: Vec::new(),
             pinged: Vec::new(),
-            topology_requests: Vec::new(),
+            metadata_requests: Vec::new(),
             held_log_ends: Vec::new(),
             sampled: Vec::new(),
             is_lag_wanted: false,
@@ -280,7 +280,7 @@ impl World {
             leader_epoch: Some(known.leader_epoch),
         };
 
-        let partitions = self.topology.partitions.iter();
+        let partitions = self.metadata.partitions.iter();
         partitions.map(|(id, known)| (*id, end(known))).collect()
     }
 
@@ -327,8 +327,8 @@ impl World {
                 Effect::ReportBug(message) => panic!("{message}"),
                 Effect::Stop(reason) => self.stopped = Some(reason),
                 Effect::TransferLeadership { to } => self.transfers.push(to),
-                Effect::Probe(ProbeRequest::Topology { excluded, attempt }) => {
-                    self.topology_requests.push((attempt, excluded))
+                Effect::Probe(ProbeRequest::ClusterMetadata { excluded, attempt }) => {
+                    self.metadata_requests.push((attempt, excluded))
                 }
                 Effect::Probe(probe) => self.note_probe(probe),
                 Effect::Send { .. } => {}
@@ -438,7 +438,7 @@ impl World {
     }
 
     fn alive(&self) -> Vec<BrokerId> {
-        self.topology
+        self.metadata
             .brokers
             .keys()
             .copied()
@@ -451,9 +451,9 @@ impl World {
         self.poll_due = u64::MAX;
     }
 
-    /// Reads the topology, the log ends and the metadata lag.
+    /// Reads the metadata, the log ends and the metadata lag.
     pub(super) fn poll(&mut self) {
-        self.report_topology();
+        self.report_metadata();
         for broker in self
             .alive()
             .into_iter()
@@ -506,12 +506,12 @@ impl World {
         self.metadata_lag();
     }
 
-    /// Reads the topology.
-    pub(super) fn report_topology(&mut self) {
-        let topology = Arc::new(self.topology.clone());
+    /// Reads the metadata.
+    pub(super) fn report_metadata(&mut self) {
+        let metadata = Arc::new(self.metadata.clone());
         let sent_at = self.now().at;
-        self.fact(Fact::Topology(TopologyReading {
-            topology,
+        self.fact(Fact::ClusterMetadata(MetadataReading {
+            metadata,
             sources: BTreeSet::new(),
             sent_at,
             scope: ReadScope::Cluster,
@@ -579,7 +579,7 @@ impl World {
     /// Kills the broker. This node and the second one notice it.
     pub(super) fn kill(&mut self) {
         self.lose(VICTIM);
-        self.report_topology();
+        self.report_metadata();
         self.peers_say(REFUSED);
     }
 
@@ -614,14 +614,14 @@ impl World {
     /// nodes.
     pub(super) fn revive_as(&mut self, peers: &'static str) {
         self.answer_again(peers);
-        self.report_topology();
+        self.report_metadata();
     }
 
     /// The same, but without new metadata.
     pub(super) fn answer_again(&mut self, peers: &'static str) {
         self.down.remove(&VICTIM);
         for partition in self
-            .topology
+            .metadata
             .partitions
             .values_mut()
             .filter(|partition| partition.replicas.contains(&VICTIM))
@@ -662,7 +662,7 @@ impl World {
     pub(super) fn carry_out(&mut self, step: &Step, partitions: &[PartitionId]) {
         for one in step.action.moves() {
             for id in one.partitions.iter().filter(|id| partitions.contains(id)) {
-                let partition = self.topology.partitions.get_mut(&id).unwrap();
+                let partition = self.metadata.partitions.get_mut(&id).unwrap();
                 let replicas = one.new_replicas.clone();
                 let mut moved = Partition {
                     replicas,
@@ -692,9 +692,9 @@ impl World {
         });
     }
 
-    /// Answers the oldest read-back, after a probe has read the topology too.
+    /// Answers the oldest read-back, after a probe has read the metadata too.
     pub(super) fn read_back(&mut self) {
-        self.report_topology();
+        self.report_metadata();
         self.read_back_alone();
     }
 
@@ -706,8 +706,8 @@ impl World {
         }
         let operation = self.read_backs.remove(0);
         let result = ReadBackResult {
-            topologies: vec![self.topology.clone(); 2],
-            topologies_wanted: 2,
+            metadata_views: vec![self.metadata.clone(); 2],
+            metadata_wanted: 2,
         };
         self.event(Event::ReadBack { operation, result });
     }

@@ -18,14 +18,14 @@ use tanist_model::failover::observation::{
     ClientTraffic, LOG_END_INTERVAL, MetadataLagState, Reachability,
 };
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{PartitionWithTopic, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionWithTopic};
 use tanist_observe::partition_health::FreshFailures;
 
 /// The inputs of the judgement. Collecting them takes no pass over the partitions.
 #[derive(Debug, Clone)]
 pub(super) struct Sighting {
     pub(super) at: Timestamp,
-    topology: Arc<Topology>,
+    metadata: Arc<ClusterMetadata>,
     failures: FreshFailures,
     /// The brokers with a trouble, also if their clients still write.
     troubled: BTreeSet<BrokerId>,
@@ -135,7 +135,7 @@ impl Sighting {
 
         Self {
             at: now,
-            topology: Arc::clone(&snapshot.topology),
+            metadata: Arc::clone(&snapshot.metadata),
             failures: FreshFailures::of(&brokers, readings),
             undated,
             troubled,
@@ -155,7 +155,7 @@ impl Sighting {
 
     /// Returns whether both show the same blocked partitions.
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.topology, &other.topology)
+        Arc::ptr_eq(&self.metadata, &other.metadata)
             && self.failures == other.failures
             && self.troubled == other.troubled
             && self.waits_since == other.waits_since
@@ -172,7 +172,7 @@ impl Sighting {
     pub(super) fn has_lagging_broker_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
         self.incidents.iter().any(|(broker, (_, kind))| {
             *kind == FindingKind::MetadataLagging
-                && self.topology.is_active(*broker)
+                && self.metadata.is_active(*broker)
                 && !brokers.contains(broker)
         })
     }
@@ -186,7 +186,7 @@ impl Sighting {
         counted_in: impl Fn(&PartitionId) -> Vec<IncidentId>,
     ) -> BTreeMap<Option<IncidentId>, Blocked> {
         let mut all = BTreeMap::new();
-        for row @ (id, partition, _) in self.topology.partitions_with_topics() {
+        for row @ (id, partition, _) in self.metadata.partitions_with_topics() {
             let Some((brokers, is_beyond_help)) = self.awaited_brokers(row) else {
                 continue;
             };
@@ -255,7 +255,7 @@ impl Sighting {
     fn awaited_brokers(&self, row: PartitionWithTopic<'_>) -> Option<(BTreeSet<BrokerId>, bool)> {
         let (id, partition, topic) = row;
         let failures = &self.failures;
-        let outlook = failures.outlook(&self.topology, row);
+        let outlook = failures.outlook(&self.metadata, row);
 
         // The outlook passes over a crashed follower, because Kafka drops it within seconds.
         let has_dead_member = partition.isr.iter().any(|member| failures.is_down(*member));
@@ -274,7 +274,7 @@ impl Sighting {
         brokers.extend(failures.not_copying.get(id).into_iter().flatten());
 
         let runs =
-            |broker: &BrokerId| self.topology.is_active(*broker) && !failures.is_down(*broker);
+            |broker: &BrokerId| self.metadata.is_active(*broker) && !failures.is_down(*broker);
         if let Some(leader) = partition.leader {
             let lacks_followers = self
                 .incidents
@@ -386,7 +386,7 @@ fn confirmed_trouble(
     if kind == FindingKind::SlowFollower
         && broker.trouble.is_none()
         && broker.is_lagging()
-        && snapshot.topology.is_active(broker.id)
+        && snapshot.metadata.is_active(broker.id)
         && !is_just_unfenced
         && stalled_for(broker.id, snapshot).abs_diff(failed_ago) <= LOG_END_INTERVAL
     {

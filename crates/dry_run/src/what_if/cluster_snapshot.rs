@@ -88,7 +88,7 @@ impl ClusterSnapshot {
             wall_ms,
             policy: policy.clone(),
             session_timeout: readings.session_timeout(),
-            forwarding_timeout: forwarding_timeout(readings, &snapshot.topology),
+            forwarding_timeout: forwarding_timeout(readings, &snapshot.metadata),
             controllers: readings.voters.keys().copied().collect(),
             silent_controllers: readings.silent_controllers().into_iter().collect(),
             failures,
@@ -101,9 +101,9 @@ impl ClusterSnapshot {
     /// no addresses.
     #[must_use]
     pub fn anonymous(mut self) -> Self {
-        let topology = Arc::make_mut(&mut self.snapshot.topology);
-        topology.cluster = ClusterId("anonymous".to_owned());
-        for (number, topic) in (1_u64..).zip(topology.topics.values_mut()) {
+        let metadata = Arc::make_mut(&mut self.snapshot.metadata);
+        metadata.cluster = ClusterId("anonymous".to_owned());
+        for (number, topic) in (1_u64..).zip(metadata.topics.values_mut()) {
             topic.name = format!("topic{number}");
         }
 
@@ -114,13 +114,13 @@ impl ClusterSnapshot {
                 .collect();
         }
 
-        let racks: BTreeSet<Rack> = topology
+        let racks: BTreeSet<Rack> = metadata
             .brokers
             .values()
             .filter_map(|broker| broker.rack.clone())
             .collect();
         let numbers: BTreeMap<Rack, u64> = racks.into_iter().zip(1..).collect();
-        for broker in topology.brokers.values_mut() {
+        for broker in metadata.brokers.values_mut() {
             broker.rack = broker
                 .rack
                 .as_ref()

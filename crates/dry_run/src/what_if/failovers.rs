@@ -25,7 +25,7 @@ use tanist_model::failover::outlook::BrokerFailure;
 use tanist_model::failover::plan::{Action, Plan};
 use tanist_model::failover::review::{NoReview, PlanStage, Review};
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_observe::readiness::are_survivors_too_slow;
 use tanist_review::{build_brief, skipped_review};
@@ -118,7 +118,7 @@ impl Failovers {
             }
 
             let brokers: Vec<BrokerId> = group.iter().map(|finding| finding.broker).collect();
-            snapshot.topology = Arc::new(self.topology_of(&brokers, dry_run));
+            snapshot.metadata = Arc::new(self.metadata_of(&brokers, dry_run));
             let Some(joint) = evaluate_together(&group, snapshot, policy) else {
                 continue;
             };
@@ -154,7 +154,7 @@ impl Failovers {
         snapshot: &mut Snapshot,
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
-        snapshot.topology = Arc::new(self.topology_of(&[broker], dry_run));
+        snapshot.metadata = Arc::new(self.metadata_of(&[broker], dry_run));
         let health = ClusterHealth::judge(snapshot, policy);
         let evaluated = health
             .of(broker)
@@ -235,10 +235,10 @@ impl Failovers {
         decision
     }
 
-    /// Returns the topology with only the partitions of these brokers. Their decision depends on no
+    /// Returns the metadata with only the partitions of these brokers. Their decision depends on no
     /// others, and is much faster.
-    fn topology_of(&self, brokers: &[BrokerId], dry_run: &DryRun<'_>) -> Topology {
-        let whole = dry_run.topology;
+    fn metadata_of(&self, brokers: &[BrokerId], dry_run: &DryRun<'_>) -> ClusterMetadata {
+        let whole = dry_run.metadata;
         let mut hosted: Vec<PartitionId> = brokers
             .iter()
             .flat_map(|broker| dry_run.hosted(*broker))
@@ -259,7 +259,7 @@ impl Failovers {
             })
             .collect();
 
-        Topology {
+        ClusterMetadata {
             cluster: whole.cluster.clone(),
             brokers: whole.brokers.clone(),
             topics,
@@ -298,7 +298,7 @@ impl Failovers {
 
             for moved in step.action.moves() {
                 for id in moved.partitions.iter() {
-                    let Some(before) = dry_run.topology.partitions.get(&id) else {
+                    let Some(before) = dry_run.metadata.partitions.get(&id) else {
                         continue;
                     };
 
@@ -335,8 +335,8 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
     // At a real failure, Tanist reads the partitions of the failed brokers anew. It does not matter
     // how many brokers have answered the last reading in time.
-    snapshot.topology_scope = ReadScope::Cluster;
-    snapshot.topology_sources.clear();
+    snapshot.metadata_scope = ReadScope::Cluster;
+    snapshot.metadata_sources.clear();
 
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
@@ -350,7 +350,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
         }
     }
 
-    let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
+    let has_other_traffic = dry_run.metadata.partitions.iter().any(|(id, partition)| {
         partition.leader.is_some_and(|leader| {
             !failure.brokers.contains(&leader)
                 && partition.isr.len() > 1
@@ -389,7 +389,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
 fn freeze_lags(snapshot: &mut Snapshot) {
     let mut gaps = Vec::new();
     let mut ends = Vec::new();
-    for (id, partition) in &snapshot.topology.partitions {
+    for (id, partition) in &snapshot.metadata.partitions {
         if snapshot
             .gaps
             .replica_values(*id)
@@ -438,7 +438,7 @@ fn awaited_log_ends(
         .iter()
         .flat_map(|failed| dry_run.hosted(*failed))
     {
-        let Some(partition) = dry_run.topology.partitions.get(id) else {
+        let Some(partition) = dry_run.metadata.partitions.get(id) else {
             continue;
         };
 

@@ -7,8 +7,8 @@ use super::DryRun;
 use tanist_model::answer::dry_run::ControllersAfter;
 use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::timeouts;
-use tanist_model::kafka::topology::Topology;
 use tanist_observe::readings::Readings;
 
 /// The controllers begin an election after this time (`controller.quorum.fetch.timeout.ms`).
@@ -25,10 +25,10 @@ const FORWARDING_TIMEOUTS: [(&str, Duration); 2] = [
 
 /// Returns how long the slowest broker waits for a silent controller. A setting that Tanist has not
 /// read counts with its default.
-pub(super) fn forwarding_timeout(readings: &Readings, topology: &Topology) -> Duration {
+pub(super) fn forwarding_timeout(readings: &Readings, metadata: &ClusterMetadata) -> Duration {
     let mut longest = Duration::ZERO;
     for (name, default) in FORWARDING_TIMEOUTS {
-        let values = topology.brokers.keys().map(|broker| {
+        let values = metadata.brokers.keys().map(|broker| {
             let settings = readings.broker_settings.get(broker);
             let ms = settings.and_then(|known| known.effective.get(name)?.parse().ok());
             ms.map_or(default, Duration::from_millis)
@@ -70,7 +70,7 @@ impl DryRun<'_> {
             .count();
         let are_brokers = controllers
             .iter()
-            .all(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
+            .all(|id| self.metadata.brokers.contains_key(&BrokerId(id.0)));
 
         let active_fails = cluster.snapshot.controller.as_ref().is_some_and(fails);
         let kafka_is_first =

@@ -387,8 +387,8 @@ fn first_sentence_has_the_wait_of_running_applications() {
 fn stopped_internal_topic_stops_transactions_or_groups() {
     let headline = |name: &str, partitions: &str| {
         let mut cluster = cluster(&format!("broker b1\nbroker b2\n{partitions}"));
-        let topology = std::sync::Arc::make_mut(&mut cluster.snapshot.topology);
-        for topic in topology.topics.values_mut() {
+        let metadata = std::sync::Arc::make_mut(&mut cluster.snapshot.metadata);
+        for topic in metadata.topics.values_mut() {
             name.clone_into(&mut topic.name);
         }
         render::answer::what_if::headline(&view(&cluster, "b1", BrokerFailure::Crash))
@@ -602,9 +602,9 @@ fn file_gives_the_same_cluster_or_says_why_not() {
 #[test]
 fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
     let mut named = cluster(&SIX.replace("rack ", "rack secret-"));
-    let topology = std::sync::Arc::make_mut(&mut named.snapshot.topology);
-    topology.cluster.0 = "secret".to_owned();
-    topology
+    let metadata = std::sync::Arc::make_mut(&mut named.snapshot.metadata);
+    metadata.cluster.0 = "secret".to_owned();
+    metadata
         .topics
         .values_mut()
         .for_each(|topic| topic.name = "secret".to_owned());

@@ -40,7 +40,7 @@ pub struct BrokerHealth {
     /// Some nodes cannot reach it, but others can. All nodes should probe it again at once.
     pub is_disputed: bool,
     /// It refuses connections, but the metadata is too old to show whether it was shut down.
-    pub awaits_topology: bool,
+    pub awaits_metadata: bool,
     /// It has an outage, and now fails for a new reason.
     pub has_failed_again: bool,
     /// Its followers were cut off, and Kafka has shrunk an ISR to it. The high watermarks then show
@@ -186,10 +186,10 @@ fn judge(
         unreachable_for: evidence.votes.unreachable_for,
         answered_ago: votes::answered_ago(broker, snapshot, policy),
         is_disputed: evidence.votes.unreachable > 0 && evidence.votes.contradicting > 0,
-        awaits_topology: evidence.confirmed_refused() && !evidence.is_topology_recent,
+        awaits_metadata: evidence.confirmed_refused() && !evidence.is_metadata_recent,
         has_failed_again,
         has_lost_followers: outage.is_some_and(|outage| outage.cause.lacks_followers())
-            && led_alone(broker, &snapshot.topology).next().is_some(),
+            && led_alone(broker, &snapshot.metadata).next().is_some(),
         long_pauses: votes::long_pauses(broker, snapshot, policy),
         slow_answers: votes::slow_answers(broker, snapshot, policy),
         new_connection_error: votes::new_connection_error(broker, snapshot, policy)
@@ -224,7 +224,7 @@ fn process(
 
     if is_crashed(evidence) && !votes.needs_second_sign() {
         Process::Dead
-    } else if votes.confirmed_unreachable() && (refuses || !snapshot.topology.is_active(broker)) {
+    } else if votes.confirmed_unreachable() && (refuses || !snapshot.metadata.is_active(broker)) {
         Process::Down
     } else if answers_all && snapshot.controller.is_some() && !is_lagging {
         Process::ReachesController
@@ -249,7 +249,7 @@ fn known_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
         .keys()
         .filter(|broker| snapshot.outage(**broker).is_some());
     snapshot
-        .topology
+        .metadata
         .brokers
         .keys()
         .chain(failed)

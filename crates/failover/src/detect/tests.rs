@@ -205,9 +205,9 @@ fn refusing_broker_outside_all_isrs_has_shut_down() {
 
 #[test]
 fn refusing_broker_is_judged_after_newer_metadata_arrives() {
-    let older = b1_with("refused", "missing records 1") + "single-source\ntopology-age 2s\n";
+    let older = b1_with("refused", "missing records 1") + "single-source\nmetadata-age 2s\n";
     check(&older, expect![""]);
-    let newer = b1_with("refused", "missing records 1") + "single-source\ntopology-age 200ms\n";
+    let newer = b1_with("refused", "missing records 1") + "single-source\nmetadata-age 200ms\n";
     check_b1(&newer, "BrokerCrashed");
     let wait_is_over = older.replace("refused 900ms", "refused 1200ms");
     check_b1(&wait_is_over, "BrokerCrashed");
@@ -404,14 +404,14 @@ fn crash_can_become_a_shutdown_only_within_two_seconds() {
 fn newer_metadata_is_awaited_after_a_refused_connection() {
     let awaiting = |lines: &str| {
         let (snapshot, policy) = parse(&plain(&format!("{REFUSED}{lines}")));
-        ClusterHealth::judge(&snapshot, &policy).brokers_where(|health| health.awaits_topology)
+        ClusterHealth::judge(&snapshot, &policy).brokers_where(|health| health.awaits_metadata)
     };
     assert_eq!(
-        awaiting("single-source\ntopology-age 100ms\n"),
+        awaiting("single-source\nmetadata-age 100ms\n"),
         [BrokerId(1)].into()
     );
-    assert!(awaiting("single-source\ntopology-age 60ms\n").is_empty());
-    let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsingle-source\ntopology-age 2s\n";
+    assert!(awaiting("single-source\nmetadata-age 60ms\n").is_empty());
+    let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsingle-source\nmetadata-age 2s\n";
     assert!(awaiting(long).is_empty());
 }
 

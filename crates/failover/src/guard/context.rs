@@ -14,7 +14,7 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// A broker that has been replaced no longer counts towards the blast radius after this time, so
 /// that Tanist can act when the next one fails. Kafka fences a dead broker within 10 s, and
@@ -189,7 +189,7 @@ impl GuardContext<'_> {
     fn is_long_replaced(&self, broker: BrokerId) -> bool {
         let state = self
             .snapshot
-            .topology
+            .metadata
             .brokers
             .get(&broker)
             .map(|registration| registration.state);
@@ -229,7 +229,7 @@ impl GuardContext<'_> {
             .outage(broker)
             .is_some_and(|outage| outage.cause == FindingKind::BrokerShutDown);
 
-        is_empty && was_shut_down && !snapshot.topology.is_active(broker)
+        is_empty && was_shut_down && !snapshot.metadata.is_active(broker)
     }
 
     /// Returns how long a majority has seen the broker as unreachable. `None` if there is no
@@ -259,7 +259,7 @@ impl GuardContext<'_> {
         };
 
         let mut suspected = BTreeSet::new();
-        for (&other, registration) in &self.snapshot.topology.brokers {
+        for (&other, registration) in &self.snapshot.metadata.brokers {
             if other == broker
                 || registration.state.is_out_of_service()
                 || self.snapshot.constraints.maintenance.contains(&other)
@@ -304,7 +304,7 @@ impl GuardContext<'_> {
     }
 
     pub(super) fn is_registered(&self, broker: BrokerId) -> bool {
-        let registration = self.snapshot.topology.brokers.get(&broker);
+        let registration = self.snapshot.metadata.brokers.get(&broker);
         registration.is_some_and(|registration| registration.state != BrokerState::Unregistered)
     }
 }
@@ -359,7 +359,7 @@ fn brokers_where(
     context: &GuardContext<'_>,
     unreachable: impl Fn(BrokerId) -> usize,
 ) -> BTreeSet<BrokerId> {
-    let brokers = context.snapshot.topology.brokers.keys().copied();
+    let brokers = context.snapshot.metadata.brokers.keys().copied();
     brokers
         .filter(|broker| !context.snapshot.constraints.maintenance.contains(broker))
         .filter(|broker| {
@@ -376,7 +376,7 @@ pub(super) fn blast_radius_objection(
     unreachable: &BTreeSet<BrokerId>,
     context: &GuardContext<'_>,
 ) -> Option<Objection> {
-    let brokers = &context.snapshot.topology.brokers;
+    let brokers = &context.snapshot.metadata.brokers;
     let in_use = brokers
         .keys()
         .filter(|broker| !context.is_retired(**broker));

@@ -59,13 +59,13 @@ fn throttled_followers(
     let mut brokers = BTreeSet::new();
     for election in steps
         .iter()
-        .flat_map(|step| step.elections(&snapshot.topology))
+        .flat_map(|step| step.elections(&snapshot.metadata))
     {
         let id = election.partition;
         if election
             .old_leader
             .is_some_and(|old| may_recover.contains(&old))
-            && let Some(partition) = snapshot.topology.partitions.get(&id)
+            && let Some(partition) = snapshot.metadata.partitions.get(&id)
         {
             let obstacles = check.obstacles(&id, partition, Some(election.new_leader));
             let throttled = obstacles
@@ -135,10 +135,10 @@ fn blocking_followers(
     let elections = steps
         .iter()
         .filter(|step| !matches!(step.action, Action::RemoveFromIsr { .. }))
-        .flat_map(|step| step.elections(&context.snapshot.topology));
+        .flat_map(|step| step.elections(&context.snapshot.metadata));
     for election in elections {
         let id = election.partition;
-        let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
+        let Some(partition) = context.snapshot.metadata.partitions.get(&id) else {
             continue;
         };
 

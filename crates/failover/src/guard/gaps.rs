@@ -113,7 +113,7 @@ impl PlanGaps {
     /// Looks at the whole plan, or only at the step that is about to be sent.
     pub(super) fn of(plan: &Plan, next_step: Option<&Step>, context: &GuardContext<'_>) -> Self {
         let snapshot = context.snapshot;
-        let topology = &snapshot.topology;
+        let metadata = &snapshot.metadata;
         let steps = next_step.map_or(plan.steps.as_slice(), std::slice::from_ref);
         let can_wait = plan.origin.can_wait();
         let mut leaders = BTreeMap::new();
@@ -121,8 +121,8 @@ impl PlanGaps {
         let mut gaps = Self::default();
         gaps.add_earlier_excess(excess_of_earlier_plans(plan, context));
 
-        for election in steps.iter().flat_map(|step| step.elections(topology)) {
-            let Some(leader) = election.present_leader(topology) else {
+        for election in steps.iter().flat_map(|step| step.elections(metadata)) {
+            let Some(leader) = election.present_leader(metadata) else {
                 continue;
             };
             let follower = election.new_leader;
@@ -197,7 +197,7 @@ impl PlanGaps {
         // Kafka elects when a copy has replaced the leader's replica. Tanist cannot choose that
         // moment, but it begins no such copy while the next leader lags.
         for change in steps.iter().flat_map(copies) {
-            if let Some(leader) = topology
+            if let Some(leader) = metadata
                 .partitions
                 .get(&change.partition)
                 .and_then(|known| known.leader)
@@ -282,7 +282,7 @@ impl PlanGaps {
 /// Tanist's choice lacks.
 fn is_kafkas_choice_unread(id: &PartitionId, plan: &Plan, context: &GuardContext<'_>) -> bool {
     let snapshot = context.snapshot;
-    let Some(partition) = snapshot.topology.partitions.get(id) else {
+    let Some(partition) = snapshot.metadata.partitions.get(id) else {
         return false;
     };
 

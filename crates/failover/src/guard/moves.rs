@@ -12,7 +12,7 @@ use tanist_model::failover::plan::{
     Action, CandidateResult, Move, Origin, Plan, Precondition, Step,
 };
 use tanist_model::failover::ruling::Objection;
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
@@ -131,7 +131,7 @@ fn check_any_partition_exists(
 ) {
     let moves = step.action.moves();
     let mut partitions = moves.iter().flat_map(|moved| moved.partitions.iter());
-    let existing = &context.snapshot.topology.partitions;
+    let existing = &context.snapshot.metadata.partitions;
     if !moves.is_empty() && !partitions.any(|id| existing.contains_key(&id)) {
         objections.insert(Objection::ClusterStateChanged);
     }
@@ -185,7 +185,7 @@ fn check_move(
     let mut halting = Vec::new();
 
     for id in moved.partitions.iter() {
-        let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
+        let Some(partition) = context.snapshot.metadata.partitions.get(&id) else {
             continue;
         };
         if !is_reordered || !elects_new_leader {
@@ -268,7 +268,7 @@ fn may_fail_over_fast(
         });
 
     let min_isr = snapshot
-        .topology
+        .metadata
         .topics
         .get(&id.topic)
         .and_then(|topic| topic.min_isr);
@@ -301,7 +301,7 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     let mut out_of_sync = None;
     for moved in moves {
         for id in moved.partitions.iter() {
-            let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
+            let Some(partition) = context.snapshot.metadata.partitions.get(&id) else {
                 continue;
             };
 
@@ -317,7 +317,7 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
                 check_lists_are_accepted(&id, partition, context, objections);
             }
 
-            let topic = context.snapshot.topology.topics.get(&id.topic);
+            let topic = context.snapshot.metadata.topics.get(&id.topic);
             let lacks_replicas = step.preconditions.contains(&Precondition::EnoughInSync)
                 && !partition.has_enough_in_sync(topic);
             if is_reassigning(&id, partition, context) {

@@ -10,7 +10,7 @@ use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingChange, Topic
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::failover::plan::{Action, Step};
 use tanist_model::failover::ruling::Objection;
-use tanist_model::kafka::topology::{Partition, PartitionSet};
+use tanist_model::kafka::metadata::{Partition, PartitionSet};
 use tanist_model::settings::topic::MIN_ISR;
 
 pub(super) fn check_broker_step(
@@ -39,13 +39,13 @@ pub(super) fn check_broker_step(
 /// Kafka refuses all replica lists that name an unregistered broker. And if the broker is the only
 /// in-sync member of a partition, no other replica can lead it.
 fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
-    let topology = &context.snapshot.topology;
-    let left = topology
+    let metadata = &context.snapshot.metadata;
+    let left = metadata
         .brokers
         .keys()
         .filter(|other| **other != broker && context.is_registered(**other))
         .count();
-    let factor = topology
+    let factor = metadata
         .partitions
         .values()
         .map(|partition| partition.replicas.len())
@@ -56,7 +56,7 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
         objections.insert(Objection::NamesUnregistered(broker));
     }
 
-    let partitions: PartitionSet = topology
+    let partitions: PartitionSet = metadata
         .partitions
         .iter()
         .filter(|(_, partition)| is_only_member(broker, partition))
@@ -82,7 +82,7 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
     let mut unavailable = Vec::new();
     let mut under_min_isr = Vec::new();
 
-    for (id, partition) in &context.snapshot.topology.partitions {
+    for (id, partition) in &context.snapshot.metadata.partitions {
         if !partition.isr.contains(&broker) {
             continue;
         }
@@ -92,7 +92,7 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
             .is_some_and(|leader| leader != broker || !unreachable);
         let configured = context
             .snapshot
-            .topology
+            .metadata
             .topics
             .get(&id.topic)
             .and_then(|topic| topic.min_isr);
@@ -169,10 +169,10 @@ fn check_new_min_isr(
         return;
     };
 
-    let topology = &context.snapshot.topology;
+    let metadata = &context.snapshot.metadata;
     let mut stopped = Vec::new();
-    for (id, partition) in topology.partitions_of(topic) {
-        let needed_now = partition.min_isr(topology.topics.get(&topic)).unwrap_or(1);
+    for (id, partition) in metadata.partitions_of(topic) {
+        let needed_now = partition.min_isr(metadata.topics.get(&topic)).unwrap_or(1);
         let needed_then = wanted.min(partition.replicas.len());
         if (needed_now..needed_then).contains(&partition.isr.len()) {
             stopped.push(id);
@@ -192,9 +192,9 @@ fn check_recovery(
     context: &GuardContext<'_>,
     objections: &mut Objections,
 ) {
-    let topology = &context.snapshot.topology;
+    let metadata = &context.snapshot.metadata;
     let id = recovery.partition;
-    let Some(partition) = topology.partitions.get(&id) else {
+    let Some(partition) = metadata.partitions.get(&id) else {
         objections.insert(Objection::ClusterStateChanged);
         return;
     };
@@ -202,7 +202,7 @@ fn check_recovery(
     let best = &recovery.best.copy;
     if partition.leader.is_some()
         || partition.leader_epoch != recovery.leader_epoch
-        || !topology.is_active(best.broker)
+        || !metadata.is_active(best.broker)
     {
         objections.insert(Objection::ClusterStateChanged);
     }
@@ -241,13 +241,13 @@ fn check_reassignments(
     context: &GuardContext<'_>,
     objections: &mut Objections,
 ) {
-    let topology = &context.snapshot.topology;
+    let metadata = &context.snapshot.metadata;
     let mut reassigning = Vec::new();
     let mut too_few = Vec::new();
 
     for change in partitions {
         let id = change.partition;
-        let Some(partition) = topology.partitions.get(&id) else {
+        let Some(partition) = metadata.partitions.get(&id) else {
             objections.insert(Objection::ClusterStateChanged);
             continue;
         };
@@ -259,7 +259,7 @@ fn check_reassignments(
         }
 
         let min_isr = partition
-            .min_isr(topology.topics.get(&id.topic))
+            .min_isr(metadata.topics.get(&id.topic))
             .unwrap_or(1);
         let different: BTreeSet<&BrokerId> = change.to.iter().collect();
         if different.len() < change.to.len() || different.len() < min_isr {

@@ -21,7 +21,7 @@ use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, Pur
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 fn first_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
     let (snapshot, policy) = parse(fixture);
@@ -130,11 +130,11 @@ fn controller_unreachable() {
 #[test]
 fn stale_snapshot() {
     assert_eq!(
-        names(&objections(&refused(""), "topology-age 6s\n")),
+        names(&objections(&refused(""), "metadata-age 6s\n")),
         ["StaleSnapshot"]
     );
     assert_eq!(
-        names(&objections(&refused(""), "topology-age 5s\n")),
+        names(&objections(&refused(""), "metadata-age 5s\n")),
         [""; 0]
     );
 }
@@ -724,7 +724,7 @@ fn gray_leader_must_tell_its_log_ends_while_it_can() {
 #[test]
 fn idle_topics_are_not_read_with_the_busy_ones() {
     let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
-    snapshot.topology_scope = ReadScope::BusyTopics([].into());
+    snapshot.metadata_scope = ReadScope::BusyTopics([].into());
     assert_eq!(
         held(guard(&plan, Some(&finding), &snapshot, &policy)),
         [Objection::PartitionsNotRead]

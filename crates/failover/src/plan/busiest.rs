@@ -53,7 +53,7 @@ pub(super) fn left_during_pause(
     }
 
     let mut affected = Vec::new();
-    for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
+    for (id, partition, topic) in snapshot.metadata.partitions_with_topics() {
         let is_affected = match kind {
             FailoverKind::RemoveFromIsr => {
                 partition.isr.len() > 1 && !partition.isr.is_disjoint(failed)
@@ -62,7 +62,7 @@ pub(super) fn left_during_pause(
                 .leader
                 .is_some_and(|leader| failed.contains(&leader)),
         };
-        if is_affected && !snapshot.topology_scope.postpones(id) {
+        if is_affected && !snapshot.metadata_scope.postpones(id) {
             affected.push((*id, kind_of_topic(topic)));
         }
     }
@@ -145,7 +145,7 @@ fn traffic(id: &PartitionId, snapshot: &Snapshot) -> Traffic {
 
 /// Returns the highest rate among the replicas of a partition, or 0 if none is known.
 fn fastest_rate(rates: &PerReplica<u64>, id: &PartitionId, snapshot: &Snapshot) -> u64 {
-    let Some(partition) = snapshot.topology.partitions.get(id) else {
+    let Some(partition) = snapshot.metadata.partitions.get(id) else {
         return 0;
     };
     partition

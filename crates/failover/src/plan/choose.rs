@@ -15,8 +15,8 @@ use tanist_model::failover::plan::{
     Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndsAge, RecordsAtRisk,
 };
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::metadata::{BrokerState, Partition, Topic};
 use tanist_model::kafka::per_replica::SortedLookup;
-use tanist_model::kafka::topology::{BrokerState, Partition, Topic};
 
 #[derive(Debug, Clone)]
 pub(super) struct Target<'a> {
@@ -79,7 +79,7 @@ pub(super) fn led_by(
     snapshot: &Snapshot,
 ) -> impl Iterator<Item = (&PartitionId, &Partition)> {
     snapshot
-        .topology
+        .metadata
         .partitions
         .iter()
         .filter(move |(_, partition)| partition.leader == Some(broker))
@@ -145,12 +145,12 @@ fn choose<'a>(
     let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
     let mut ends = Vec::new();
 
-    for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
+    for (id, partition, topic) in snapshot.metadata.partitions_with_topics() {
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
             continue;
         };
 
-        if snapshot.topology_scope.postpones(id) || (only_stuck && !snapshot.needs_election(id)) {
+        if snapshot.metadata_scope.postpones(id) || (only_stuck && !snapshot.needs_election(id)) {
             continue;
         }
 
@@ -347,7 +347,7 @@ impl ChoiceGroups {
         let mut choices = Vec::new();
         for ((result, _), mut group) in self.0 {
             for candidate in &mut group.candidates {
-                let registration = snapshot.topology.brokers.get(&candidate.broker);
+                let registration = snapshot.metadata.brokers.get(&candidate.broker);
                 let load = snapshot.loads.get(&candidate.broker);
                 candidate.rack = registration.and_then(|known| known.rack.clone());
                 candidate.partitions_led = load.map_or(0, |load| load.partitions_led);
@@ -378,7 +378,7 @@ pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
 /// brokers whose log directories are all cordoned, even if only the order changes.
 pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
     replicas.iter().all(|broker| {
-        let known = snapshot.topology.brokers.get(broker);
+        let known = snapshot.metadata.brokers.get(broker);
         let registered =
             known.is_some_and(|registration| registration.state != BrokerState::Unregistered);
         registered && !snapshot.cordoned.contains(broker)

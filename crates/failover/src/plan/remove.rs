@@ -22,8 +22,8 @@ use tanist_model::failover::fast_failover::{FastFailover, LeftInIsr, NoFastFailo
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::metadata::{BrokerState, PartitionSet, PartitionWithTopic};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::kafka::topology::{BrokerState, PartitionSet, PartitionWithTopic};
 
 /// A transaction coordinator loads about 50 MB a second, as measured on two cores.
 const LOADED_BYTES_PER_MS: u128 = 50_000;
@@ -63,7 +63,7 @@ pub(super) fn removals<'a>(
     let for_all = failed
         .iter()
         .find_map(|broker| objection_to_all(*broker, snapshot, policy));
-    let brokers = snapshot.topology.brokers.keys().copied();
+    let brokers = snapshot.metadata.brokers.keys().copied();
 
     // The request elects the leader again, which the guard allows only for a healthy broker.
     let unfit_leaders: BTreeSet<BrokerId> = brokers
@@ -87,7 +87,7 @@ pub(super) fn removals<'a>(
     let copy_check = CopyCheck::new(snapshot, failed);
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
-    for row @ (id, partition, _) in snapshot.topology.partitions_with_topics() {
+    for row @ (id, partition, _) in snapshot.metadata.partitions_with_topics() {
         let mut failed_members = partition
             .isr
             .iter()
@@ -100,7 +100,7 @@ pub(super) fn removals<'a>(
             continue;
         }
         let is_needless = only_stuck && !snapshot.is_remedy(StuckRemedy::RemoveFromIsr(broker), id);
-        if is_needless || snapshot.topology_scope.postpones(id) {
+        if is_needless || snapshot.metadata_scope.postpones(id) {
             continue;
         }
 
@@ -194,7 +194,7 @@ fn slow_reloads(
     }
 
     let mut by_coordinator: BTreeMap<BrokerId, Vec<(PartitionId, u64)>> = BTreeMap::new();
-    for (id, partition) in &snapshot.topology.partitions {
+    for (id, partition) in &snapshot.metadata.partitions {
         let sizes = snapshot.transaction_log_bytes.replica_values(*id);
         if let Some(bytes) = sizes.map(|(_, bytes)| bytes).max()
             && let Some(leader) = partition.leader
@@ -299,7 +299,7 @@ fn shared_isrs(
     snapshot: &Snapshot,
 ) -> impl Iterator<Item = PartitionWithTopic<'_>> {
     snapshot
-        .topology
+        .metadata
         .partitions_with_topics()
         .filter(move |(_, partition, _)| partition.isr.len() > 1 && partition.isr.contains(&broker))
 }
@@ -452,7 +452,7 @@ fn stays_under_throttle(
 /// Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
 fn kafka_certainly_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
     let are_all_known = replicas.iter().all(|broker| {
-        let known = snapshot.topology.brokers.get(broker);
+        let known = snapshot.metadata.brokers.get(broker);
         known.is_some_and(|registration| registration.state != BrokerState::Unknown)
     });
     are_all_known && kafka_accepts(replicas, snapshot)

@@ -18,7 +18,7 @@ use tanist_model::failover::plan::{
     LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, StepCondition,
 };
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{Partition, has_same_brokers};
+use tanist_model::kafka::metadata::{Partition, has_same_brokers};
 
 /// Partitions with up to this many times the lowest traffic are equally good for a trial. Otherwise,
 /// each new reading would give another plan, which needs another review.
@@ -181,7 +181,7 @@ fn partition_moves<'a>(
 
         for id in original.partitions.iter() {
             // Skip partitions that were deleted, or whose replicas somebody else has replaced.
-            let Some(partition) = snapshot.topology.partitions.get(&id) else {
+            let Some(partition) = snapshot.metadata.partitions.get(&id) else {
                 continue;
             };
 
@@ -198,7 +198,7 @@ fn partition_moves<'a>(
                 continue;
             }
 
-            let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
+            let kind = kind_of_topic(snapshot.metadata.topics.get(&id.topic));
             changes.push(PartitionMove::new(
                 id,
                 kind,
@@ -234,7 +234,7 @@ pub fn is_all_restored(originals: &[OriginalAssignment], snapshot: &Snapshot) ->
         original
             .partitions
             .iter()
-            .filter_map(|id| snapshot.topology.partitions.get(&id))
+            .filter_map(|id| snapshot.metadata.partitions.get(&id))
             .all(|partition| is_restored(partition, original))
     })
 }
@@ -268,7 +268,7 @@ fn partition_obstacle(
         if out_of_sync.contains(broker) {
             return Some(RestoreObstacle::NotInSync(*broker));
         }
-        if !partition.has_enough_in_sync(snapshot.topology.topics.get(&id.topic)) {
+        if !partition.has_enough_in_sync(snapshot.metadata.topics.get(&id.topic)) {
             return Some(RestoreObstacle::TooFewInSync(out_of_sync));
         }
     }

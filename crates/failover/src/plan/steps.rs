@@ -9,7 +9,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::failover::plan::{
     Action, Move, OriginalAssignment, Precondition, Step, StepCondition,
 };
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 
 /// A change of one partition's replica order. It borrows the lists, because there can be tens of
 /// thousands.

@@ -543,9 +543,9 @@ fn old_metadata_does_not_show_that_nothing_is_affected() {
         Err(NoPlan::NothingAffected)
     );
 
-    snapshot.missing.insert(MissingData::Topology);
+    snapshot.missing.insert(MissingData::ClusterMetadata);
     assert_eq!(
         plan_for(&finding, &snapshot, &policy),
-        Err(NoPlan::TopologyUnknown)
+        Err(NoPlan::MetadataUnknown)
     );
 }

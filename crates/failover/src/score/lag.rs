@@ -3,7 +3,7 @@
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd};
 use tanist_model::failover::plan::LogEndsAge;
-use tanist_model::kafka::topology::Partition;
+use tanist_model::kafka::metadata::Partition;
 
 /// Healthy followers differ by what one fetch brings: this much of the partition's traffic, or a
 /// batch of this many records. A larger batch is under way too rarely to unbalance the leaders, and

@@ -323,10 +323,10 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     // The first one is unregistered, but its process is still running.
     let running = fakes.addresses.lock().unwrap().pop().unwrap();
     watch
-        .until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(()))
+        .until(|observation| matches!(observation.fact, Fact::ClusterMetadata(_)).then_some(()))
         .await;
     watch
-        .until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(()))
+        .until(|observation| matches!(observation.fact, Fact::ClusterMetadata(_)).then_some(()))
         .await;
     assert_eq!(
         watch.probe.client.network.addresses()[&BrokerId(3)],
@@ -382,7 +382,10 @@ async fn hanging_broker_does_not_delay_probes_of_others() {
             .all(|pair| pair[1].since(pair[0]) < Duration::from_millis(600)),
         "{times:?}"
     );
-    assert!(watch.any(|observation| matches!(&observation.fact, Fact::Topology(_)).then_some(())));
+    assert!(
+        watch
+            .any(|observation| matches!(&observation.fact, Fact::ClusterMetadata(_)).then_some(()))
+    );
     assert!(watch.any(|observation| matches!(&observation.fact, Fact::Quorum(_)).then_some(())));
 }
 
@@ -435,7 +438,7 @@ async fn throttled_ping_is_reported_with_its_throttle_time() {
 }
 
 #[tokio::test]
-async fn topology_of_another_cluster_is_ignored() {
+async fn metadata_of_another_cluster_is_ignored() {
     let fakes = Fakes::start(1).await;
     let bootstrap = fakes.addresses.lock().unwrap().clone();
     let mut options = KafkaOptions::new(bootstrap, Options::new(Rights::ReadOnly));
@@ -450,7 +453,10 @@ async fn topology_of_another_cluster_is_ignored() {
         );
     }
 
-    assert!(!watch.any(|observation| matches!(&observation.fact, Fact::Topology(_)).then_some(())));
+    assert!(
+        !watch
+            .any(|observation| matches!(&observation.fact, Fact::ClusterMetadata(_)).then_some(()))
+    );
 }
 
 #[tokio::test]

@@ -9,8 +9,8 @@ use std::time::Duration;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, UnregisterBrokerRequest};
 
 use super::connection::Decoded;
+use super::metadata::port;
 use super::reader::{Malformed, Reader};
-use super::topology::port;
 use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError};
 
 /// One node's answer to `DescribeCluster`.

@@ -12,8 +12,8 @@ use super::connection::{Decoded, Decoder, read_answer};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, copies, groups, leader_epochs, log_dirs, login, moves,
-    offsets, quorum, topics, topology, versions,
+    Api, Operation, acls, admin, cluster, copies, groups, leader_epochs, log_dirs, login, metadata,
+    moves, offsets, quorum, topics, versions,
 };
 
 const LAB_REQUESTS: [Api; 4] = [
@@ -45,7 +45,7 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::ApiVersions => decode_to_text(api, version, bytes, versions::read),
         Api::SaslHandshake => decode_to_text(api, version, bytes, login::decode_handshake),
         Api::SaslAuthenticate => decode_to_text(api, version, bytes, login::decode_authenticate),
-        Api::Metadata => decode_to_text(api, version, bytes, topology::decode),
+        Api::Metadata => decode_to_text(api, version, bytes, metadata::decode),
         Api::DescribeTopicPartitions => decode_to_text(api, version, bytes, topics::decode),
         Api::DescribeCluster => decode_to_text(api, version, bytes, cluster::decode),
         Api::DescribeQuorum => decode_to_text(api, version, bytes, quorum::decode),
@@ -84,7 +84,7 @@ fn sample_of_each_answer_is_decoded_completely() {
         ApiVersions v3: Features { offered: {3: (0, 13)}, finalized: {"eligible.leader.replicas.version": 1}, metadata_version_max: 0, is_confluent: false } throttle=0 error=None message=None
         SaslHandshake v1: ["PLAIN", "SCRAM-SHA-512"] throttle=0 error=Some(UnsupportedSaslMechanism) message=None
         SaslAuthenticate v2: AuthenticateAnswer { message: b"\x01\x02", session: Some(5s) } throttle=0 error=None message=Some("")
-        Metadata v12: Topology { cluster_id: Some("c"), brokers: [BrokerNode { id: 1, endpoint: Endpoint { host: "h", port: 9092 }, rack: Some("a") }, BrokerNode { id: 2, endpoint: Endpoint { host: "h", port: 9092 }, rack: None }], topics: [TopicView { name: "orders", id: 00000000-0000-0000-0000-000000000009, internal: false, error: None, partitions: [PartitionView { index: 0, error: None, leader: Some(1), leader_epoch: Some(7), replicas: [1, 2], isr: [2], elr: [], offline: [1] }, PartitionView { index: 1, error: Some(LeaderNotAvailable), leader: None, leader_epoch: Some(7), replicas: [1, 2], isr: [2], elr: [], offline: [1] }] }] } throttle=3 error=None message=None
+        Metadata v12: MetadataView { cluster_id: Some("c"), brokers: [BrokerNode { id: 1, endpoint: Endpoint { host: "h", port: 9092 }, rack: Some("a") }, BrokerNode { id: 2, endpoint: Endpoint { host: "h", port: 9092 }, rack: None }], topics: [TopicView { name: "orders", id: 00000000-0000-0000-0000-000000000009, internal: false, error: None, partitions: [PartitionView { index: 0, error: None, leader: Some(1), leader_epoch: Some(7), replicas: [1, 2], isr: [2], elr: [], offline: [1] }, PartitionView { index: 1, error: Some(LeaderNotAvailable), leader: None, leader_epoch: Some(7), replicas: [1, 2], isr: [2], elr: [], offline: [1] }] }] } throttle=3 error=None message=None
         DescribeTopicPartitions v0: TopicsPage { topics: [TopicView { name: "t", id: 00000000-0000-0000-0000-000000000002, internal: false, error: None, partitions: [PartitionView { index: 3, error: None, leader: None, leader_epoch: Some(4), replicas: [1, 2, 3], isr: [], elr: [2], offline: [1] }] }], next: Some(TopicPartition { topic: "t", partition: 4 }) } throttle=0 error=None message=None
         DescribeCluster v1: ClusterView { cluster_id: "c", controller: None, nodes: [RegisteredBroker { id: 5, endpoint: Endpoint { host: "h", port: 1 }, rack: None, fenced: false }], includes_fenced: false } throttle=0 error=None message=None
         DescribeCluster v2: ClusterView { cluster_id: "c", controller: None, nodes: [RegisteredBroker { id: 5, endpoint: Endpoint { host: "h", port: 1 }, rack: None, fenced: true }], includes_fenced: true } throttle=0 error=None message=None

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicFilter, TopicPartition, WireError};
-use tanist_model::kafka::topology::NamedPartitions;
+use tanist_model::kafka::metadata::NamedPartitions;
 
 /// One directory of a broker's `log.dirs`, with the replicas in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Connection {
         }
 
         let names: Vec<String> = partitions.keys().cloned().collect();
-        let answer = self.topology(TopicFilter::Named(&names), within).await?;
+        let answer = self.metadata(TopicFilter::Named(&names), within).await?;
         let denied = answer
             .body
             .topics

@@ -352,7 +352,7 @@ async fn request_without_common_version_is_unsupported() {
 
     let error = open(&broker)
         .await
-        .topology(TopicFilter::All, LONG)
+        .metadata(TopicFilter::All, LONG)
         .await
         .unwrap_err();
     assert_eq!(

@@ -34,10 +34,10 @@ impl<N: Network> Client<N> {
         asked: &[PartitionId],
         reading: Option<&OffsetsReading>,
     ) -> Option<LeaderlessLogs> {
-        let topology = self.known.topology()?;
+        let metadata = self.known.metadata()?;
         let epochs: BTreeMap<PartitionId, LeaderEpoch> = asked
             .iter()
-            .filter_map(|id| topology.partitions.get_key_value(id))
+            .filter_map(|id| metadata.partitions.get_key_value(id))
             .filter(|(_, partition)| {
                 partition.leader.is_none() && partition.replicas.contains(&broker)
             })

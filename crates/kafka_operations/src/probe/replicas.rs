@@ -15,7 +15,7 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
 
-const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What the regular readings have last shown of each replica of one broker.
 type LastLogEnds = BTreeMap<PartitionId, LastLogEnd>;
@@ -28,15 +28,15 @@ struct LastLogEnd {
 }
 
 impl<N: Network> Client<N> {
-    async fn wait_for_topology(&self) {
-        while self.known.topology().is_none() {
-            self.network.sleep(TOPOLOGY_CHECK_INTERVAL).await;
+    async fn wait_for_metadata(&self) {
+        while self.known.metadata().is_none() {
+            self.network.sleep(METADATA_CHECK_INTERVAL).await;
         }
     }
 
     /// Reads the log ends of a broker regularly. If it has many replicas, the idle ones take turns.
     pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
-        self.wait_for_topology().await;
+        self.wait_for_metadata().await;
         let mut unreadable_before = 0;
         let mut copies = Arc::default();
         let mut round: usize = 0;
@@ -89,7 +89,7 @@ impl<N: Network> Client<N> {
         last_ends: &mut LastLogEnds,
     ) -> Vec<PartitionId> {
         let now = self.network.now();
-        let topology = self.known.topology().unwrap_or_default();
+        let metadata = self.known.metadata().unwrap_or_default();
         let hosted = self.known.hosted(broker);
         if last_ends.len() > hosted.len() {
             last_ends.retain(|id, _| hosted.binary_search(id).is_ok());
@@ -99,7 +99,7 @@ impl<N: Network> Client<N> {
         let watched = schedule.watched_brokers(now);
         let mut wanted = Vec::new();
         for (position, id) in hosted.iter().enumerate() {
-            let Some(partition) = topology.partitions.get(id) else {
+            let Some(partition) = metadata.partitions.get(id) else {
                 continue;
             };
 
@@ -152,10 +152,10 @@ impl<N: Network> Client<N> {
 
     /// Returns those of these partitions that the broker leads.
     fn led_by(&self, broker: BrokerId, partitions: &[PartitionId]) -> Vec<PartitionId> {
-        let topology = self.known.topology().unwrap_or_default();
+        let metadata = self.known.metadata().unwrap_or_default();
         let mut led = partitions.to_vec();
         led.retain(|id| {
-            let partition = topology.partitions.get(id);
+            let partition = metadata.partitions.get(id);
             partition.is_some_and(|partition| partition.leader == Some(broker))
         });
         led.sort_unstable();
@@ -170,7 +170,7 @@ impl<N: Network> Client<N> {
     ) {
         let mut hosted = self
             .known
-            .topology()
+            .metadata()
             .unwrap_or_default()
             .partitions_by_broker(partitions);
 
@@ -276,7 +276,7 @@ impl<N: Network> Client<N> {
 
     /// Reads the log directories and the settings of a broker regularly.
     pub(super) async fn watch_log_dirs(self: Arc<Self>, broker: BrokerId) {
-        self.wait_for_topology().await;
+        self.wait_for_metadata().await;
         let mut dirs_due_at = Timestamp(0);
         let mut has_read_dirs = false;
         loop {

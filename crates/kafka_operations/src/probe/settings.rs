@@ -11,7 +11,7 @@ use crate::timing::BROKERS_PER_QUERY;
 use crate::{Client, Network, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, TopicId};
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
-use tanist_model::kafka::topology::{Topology, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 
 /// A broker needs up to 70 ms for the settings of this many topics. All topics are read in each
 /// round, because invariant 8 can depend on the result.
@@ -22,10 +22,10 @@ impl<N: Network> Client<N> {
     ///
     /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
     /// way to other requests, and pauses when a broker fails, which is just when the value is
-    /// needed. This one does neither. It is repeated with each reading of the topology until a
+    /// needed. This one does neither. It is repeated with each reading of the metadata until a
     /// broker has answered. A refusal is an answer too, so a missing right costs one request.
-    pub(super) fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Topology) {
-        let new = self.known.take_new_topics(topology);
+    pub(super) fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, metadata: &ClusterMetadata) {
+        let new = self.known.take_new_topics(metadata);
         if new.is_empty() {
             return;
         }
@@ -47,11 +47,11 @@ impl<N: Network> Client<N> {
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
         let mut list_due_at = self.network.now();
         let mut settings_due_at = list_due_at;
-        let mut listed_for = Arc::<Topology>::default();
-        let mut settings_read_for = Arc::<Topology>::default();
+        let mut listed_for = Arc::<ClusterMetadata>::default();
+        let mut settings_read_for = Arc::<ClusterMetadata>::default();
         for offset in 1.. {
             let began = self.network.now();
-            if let Some(topology) = self.known.topology()
+            if let Some(metadata) = self.known.metadata()
                 && let Some(broker) = self
                     .known
                     .candidate_brokers(offset, &BTreeSet::new())
@@ -62,37 +62,37 @@ impl<N: Network> Client<N> {
             {
                 let is_list_due = began >= list_due_at;
                 let may_differ = !self.known.reassigning().is_empty()
-                    || has_other_replicas(&listed_for, &topology);
+                    || has_other_replicas(&listed_for, &metadata);
                 if is_list_due || may_differ {
                     let error = self.read_reassignments(broker).await;
                     if error.is_none() {
-                        listed_for = Arc::clone(&topology);
+                        listed_for = Arc::clone(&metadata);
                     }
                     if is_list_due {
                         list_due_at = began.plus(self.intervals.next_background(error));
                     }
                 } else {
-                    listed_for = Arc::clone(&topology);
+                    listed_for = Arc::clone(&metadata);
                 }
 
                 let are_all_due = began >= settings_due_at;
                 let min_isr = self.known.min_isr();
-                let mut wanted: BTreeSet<_> = topology
+                let mut wanted: BTreeSet<_> = metadata
                     .topics
                     .keys()
                     .filter(|id| are_all_due || !min_isr.contains_key(id))
                     .copied()
                     .collect();
-                let moved = moved_topics(&settings_read_for, &topology);
+                let moved = moved_topics(&settings_read_for, &metadata);
                 wanted.extend(&moved);
 
                 let now = self.network.now();
                 if wanted.is_empty() {
-                    settings_read_for = topology;
+                    settings_read_for = metadata;
                 } else if self.known.may_ask(broker, settings_due_at, now) || !moved.is_empty() {
                     let error = self.read_topic_settings(broker, wanted).await;
                     if error.is_none_or(ProbeError::is_refusal) {
-                        settings_read_for = topology;
+                        settings_read_for = metadata;
                     }
                     if are_all_due {
                         settings_due_at = began.plus(self.intervals.next_background(error));
@@ -216,7 +216,7 @@ impl<N: Network> Client<N> {
 }
 
 /// Returns whether partitions were added or deleted, or whether one of them has other replicas.
-fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
+fn has_other_replicas(before: &ClusterMetadata, now: &ClusterMetadata) -> bool {
     if std::ptr::eq(before, now) {
         return false;
     }
@@ -227,7 +227,7 @@ fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
 }
 
 /// Returns the topics in which a partition has a new leader epoch or other replicas.
-fn moved_topics(before: &Arc<Topology>, now: &Arc<Topology>) -> BTreeSet<TopicId> {
+fn moved_topics(before: &Arc<ClusterMetadata>, now: &Arc<ClusterMetadata>) -> BTreeSet<TopicId> {
     let mut moved = BTreeSet::new();
     if Arc::ptr_eq(before, now) {
         return moved;

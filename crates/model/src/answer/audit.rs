@@ -171,12 +171,12 @@ impl Body {
             Self::Decided(decision) => {
                 // For a finding, the snapshot also has an unrelated partition that the guard needs.
                 let failed = decision.finding.as_ref().map(|finding| finding.broker);
-                let topology = &decision.snapshot.topology;
+                let metadata = &decision.snapshot.metadata;
                 let moved = actions(decision)
                     .flat_map(Action::moves)
                     .flat_map(|moved| moved.partitions.iter());
 
-                topology
+                metadata
                     .partitions
                     .iter()
                     .filter(|(_, partition)| {
@@ -184,7 +184,7 @@ impl Body {
                     })
                     .map(|(id, _)| *id)
                     .chain(moved)
-                    .filter_map(|id| topology.topics.get(&id.topic))
+                    .filter_map(|id| metadata.topics.get(&id.topic))
                     .any(|topic| topic.name == wanted.text())
             }
             Self::Change(ChangeRecord::Requested { plan, .. }) => match &plan.request {

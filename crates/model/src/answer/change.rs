@@ -16,7 +16,7 @@ use crate::change::request::ChangeRequest;
 use crate::failover::copying::BlockingFollowers;
 use crate::failover::decision::Inaction;
 use crate::failover::review::Review;
-use crate::kafka::topology::Topic;
+use crate::kafka::metadata::Topic;
 
 /// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
 pub const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);

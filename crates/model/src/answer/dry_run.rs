@@ -20,7 +20,7 @@ use crate::failover::plan::{Plan, PlanDigest};
 use crate::failover::review::Review;
 use crate::failover::ruling::GuardRuling;
 use crate::kafka::hidden::HiddenPartitions;
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 use crate::operator::dry_run::Replay;
 use crate::operator::query::FailureTarget;
 use crate::settings::mode::Mode;

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{BrokerId, ControllerId};
-use crate::kafka::topology::{BrokerState, PartitionRange};
+use crate::kafka::metadata::{BrokerState, PartitionRange};
 use crate::operator::question::NamedPartition;
 
 /// Partitions by topic name. The numbers of each topic are sorted.

@@ -9,7 +9,7 @@ use super::impact::TopicCounts;
 use crate::basics::ids::{BrokerId, PartitionId, Rack};
 use crate::basics::time::Millis;
 use crate::failover::finding_kind::FindingKind;
-use crate::kafka::topology::BrokerState;
+use crate::kafka::metadata::BrokerState;
 use crate::operator::query::PartitionProblem;
 
 /// A replica counts as lagging if it is this far behind its leader.

@@ -13,7 +13,7 @@ use crate::basics::time::OptionalMillis;
 use crate::failover::copying::TightThrottle;
 use crate::failover::plan::PlanDigest;
 use crate::kafka::hidden::HiddenPartitions;
-use crate::kafka::topology::NamedPartitions;
+use crate::kafka::metadata::NamedPartitions;
 
 /// The answer to `tanist restart-check`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

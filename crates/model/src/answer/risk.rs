@@ -12,7 +12,7 @@ use crate::basics::time::Millis;
 use crate::failover::copying::TightThrottle;
 use crate::failover::observation::{ProbeError, ProbeKind};
 use crate::kafka::hidden::HiddenPartitions;
-use crate::kafka::topology::OFFSETS_TOPIC;
+use crate::kafka::metadata::OFFSETS_TOPIC;
 use crate::operator::query::FailureTarget;
 
 /// What would hurt next.

@@ -28,7 +28,7 @@ use crate::failover::review::Review;
 use crate::failover::ruling::GuardRuling;
 use crate::failover::snapshot::MissingData;
 use crate::kafka::hidden::HiddenPartitions;
-use crate::kafka::topology::BrokerState;
+use crate::kafka::metadata::BrokerState;
 use crate::operator::notification::Notification;
 use crate::settings::changeable::ChangedSettings;
 use crate::settings::mode::Mode;

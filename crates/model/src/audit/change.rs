@@ -16,7 +16,7 @@ use crate::failover::copying::{BlockingFollowers, CopyObstacle};
 use crate::failover::decision::Inaction;
 use crate::failover::outcome::StepRefusal;
 use crate::failover::review::{HoldReason, Review};
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 
 /// A change as every Tanist node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

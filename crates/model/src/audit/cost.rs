@@ -263,7 +263,7 @@ impl CostMeter {
                     load.replicas > 0 && (load.shared_isrs == 0 || !still_copies)
                 });
 
-            let mut partitions = decision.snapshot.topology.partitions_with_topics();
+            let mut partitions = decision.snapshot.metadata.partitions_with_topics();
             self.needs_followers = partitions.any(|(_, partition, topic)| {
                 partition.leader == Some(finding.broker)
                     && partition.min_isr(topic).is_some_and(|min_isr| min_isr > 1)

@@ -13,7 +13,7 @@ use crate::basics::ids::{BrokerId, PartitionId, TopicId};
 use crate::basics::input::TopicName;
 use crate::basics::risk::Risk;
 use crate::change::recovery::{PartitionRecovery, Unrecovered};
-use crate::kafka::topology::{NamedPartitions, PartitionSet};
+use crate::kafka::metadata::{NamedPartitions, PartitionSet};
 use crate::settings::people::PersonSetting;
 
 /// What a change does, step by step, and what it costs.

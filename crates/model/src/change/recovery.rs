@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use crate::basics::input::TopicName;
-use crate::kafka::topology::{NamedPartitions, Topology, has_same_brokers};
+use crate::kafka::metadata::{ClusterMetadata, NamedPartitions, has_same_brokers};
 
 /// Which partitions without a leader to recover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -190,8 +190,8 @@ impl PartitionRecovery {
     }
 
     /// Compares the plan with the present metadata.
-    pub fn progress(&self, topology: &Topology) -> RecoveryProgress {
-        let Some(partition) = topology.partitions.get(&self.partition) else {
+    pub fn progress(&self, metadata: &ClusterMetadata) -> RecoveryProgress {
+        let Some(partition) = metadata.partitions.get(&self.partition) else {
             return RecoveryProgress::Done;
         };
 
@@ -218,11 +218,11 @@ impl PartitionRecovery {
 
         let has_failed = self
             .copies()
-            .any(|known| !topology.is_active(known.copy.broker));
+            .any(|known| !metadata.is_active(known.copy.broker));
         let has_returned = self
             .missing
             .iter()
-            .any(|(broker, why)| *why != MissingCopy::NoAnswer && topology.is_active(*broker));
+            .any(|(broker, why)| *why != MissingCopy::NoAnswer && metadata.is_active(*broker));
         let is_same_partition = partition.leader_epoch == self.leader_epoch
             && has_same_brokers(&partition.replicas, &self.replicas);
 

@@ -11,7 +11,7 @@ use super::request::{ChangeRequest, TopicOwner};
 use crate::basics::ids::{BrokerId, ChangeId};
 use crate::basics::input::TopicName;
 use crate::kafka::hidden::HiddenPartitions;
-use crate::kafka::topology::NamedPartitions;
+use crate::kafka::metadata::NamedPartitions;
 
 /// Brokers that run, but get no replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

@@ -20,7 +20,7 @@ use super::ruling::Objection;
 use crate::basics::ids::{IncidentId, PartitionId, Person};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 
 /// How many earlier outages of a broker are remembered.
 pub const EARLIER_OUTAGES_MAX: usize = 10;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding_kind::FindingKind;
 use crate::basics::ids::{BrokerId, PartitionId};
-use crate::kafka::topology::{Partition, PartitionSet};
+use crate::kafka::metadata::{Partition, PartitionSet};
 
 /// Why an election should wait for a broker: it would not copy a partition in a new leader epoch,
 /// or has not copied enough.

@@ -16,7 +16,7 @@ use super::ruling::{GuardRuling, Objection};
 use super::snapshot::Snapshot;
 use crate::basics::ids::BrokerId;
 use crate::basics::time::{LogTime, Millis};
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 
 /// What Tanist has decided, with the evidence that is needed to compute it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -186,7 +186,7 @@ impl Inaction {
                 NoPlan::NoEligibleReplica(_)
                 | NoPlan::ElectionPostponed(..)
                 | NoPlan::NotReadyToRestore(..)
-                | NoPlan::TopologyUnknown
+                | NoPlan::MetadataUnknown
                 | NoPlan::BrokerNeeded(_)
                 | NoPlan::LeftInIsr(_)
                 | NoPlan::ReplicaUnregistered(..)
@@ -223,7 +223,8 @@ pub enum NoPlan {
     /// Kafka refuses every new order of these partitions, because they have a replica on this
     /// unregistered broker.
     ReplicaUnregistered(BrokerId, PartitionSet),
-    TopologyUnknown,
+    #[serde(rename = "topology_unknown")]
+    MetadataUnknown,
     /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it
     /// returns or Kafka fences it.
     BrokerNeeded(PartitionSet),

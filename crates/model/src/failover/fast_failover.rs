@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::BrokerId;
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 use crate::settings::definition::SettingValue;
 
 /// On which Kafka releases Tanist uses fast failovers. Later values are bolder.

@@ -17,7 +17,7 @@ use crate::basics::time::{Millis, OptionalMillis, Timestamp};
 use crate::change::recovery::SurvivingCopy;
 use crate::kafka::login::LoginFailure;
 use crate::kafka::lost_records::{EpochEndsReading, EpochQuery};
-use crate::kafka::topology::{NamedPartitions, OngoingReassignment, Topology};
+use crate::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignment};
 
 /// Time between two pings of a broker.
 pub const PING_INTERVAL: Duration = Duration::from_millis(250);
@@ -66,7 +66,7 @@ pub enum Fact {
         broker: BrokerId,
         error: Option<ProbeError>,
     },
-    Topology(TopologyReading),
+    ClusterMetadata(MetadataReading),
     Quorum(QuorumReading),
     Offsets(OffsetsReading),
     /// The answer of one broker to [`ProbeRequest::Sample`].
@@ -124,7 +124,7 @@ impl Fact {
             | Self::Connection { broker, .. }
             | Self::NewConnection { broker, .. } => Some(*broker),
             Self::Unavailable { broker, .. } => *broker,
-            Self::Topology(_)
+            Self::ClusterMetadata(_)
             | Self::Quorum(_)
             | Self::Offsets(_)
             | Self::Sample(_)
@@ -178,9 +178,9 @@ pub enum ProbeRequest {
     /// Lets the regular readings of the next seconds cover these partitions, also in a large
     /// cluster. Repeat it for as long as a plan may need them.
     Watch(ReadScope),
-    /// The topology and the reassignments in progress, requested from brokers that are not
+    /// The metadata and the reassignments in progress, requested from brokers that are not
     /// excluded. It covers at least the partitions of the excluded brokers.
-    Topology {
+    ClusterMetadata {
         excluded: BTreeSet<BrokerId>,
         /// How many such requests have gone unanswered. Each attempt goes to other brokers.
         attempt: usize,
@@ -287,8 +287,8 @@ pub enum ConnectionEvent {
 
 /// The cluster's metadata, merged from the answers of one or more brokers.
 #[derive(Debug, Clone, PartialEq)]
-pub struct TopologyReading {
-    pub topology: Arc<Topology>,
+pub struct MetadataReading {
+    pub metadata: Arc<ClusterMetadata>,
     /// The brokers that have answered. For each partition, the higher leader epoch counts.
     pub sources: BTreeSet<BrokerId>,
     pub sent_at: Timestamp,
@@ -296,7 +296,7 @@ pub struct TopologyReading {
     pub scope: ReadScope,
 }
 
-/// Which partitions a reading of the topology covers. It always covers the states of all brokers.
+/// Which partitions a reading of the metadata covers. It always covers the states of all brokers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadScope {

@@ -11,7 +11,7 @@ use super::plan::{Action, Move, Plan, PlanDigest, RecordsAtRisk};
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId};
 use crate::basics::time::truncate_to_ms;
 use crate::change::recovery::PartitionRecovery;
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 
 /// What became of a plan and of each of its steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -19,7 +19,7 @@ use crate::basics::ids::{
 };
 use crate::basics::risk::Risk;
 use crate::change::plan::{ChangeStage, ChangeStep};
-use crate::kafka::topology::{Partition, PartitionSet, Topology};
+use crate::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
 
 pub use choice::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
@@ -192,7 +192,7 @@ pub struct Election<'a> {
 
 impl Step {
     /// Returns the elections that the step causes at once.
-    pub fn elections(&self, topology: &Topology) -> Vec<Election<'_>> {
+    pub fn elections(&self, metadata: &ClusterMetadata) -> Vec<Election<'_>> {
         let mut elections = Vec::new();
         for moved in self.action.moves() {
             if moved.leader != Some(moved.new_leader) {
@@ -208,7 +208,7 @@ impl Step {
         // Kafka also elects if the leader loses its replica and nothing has to be copied.
         if let Action::Change(ChangeStep::Reassign { partitions }) = &self.action {
             for change in partitions.iter().filter(|change| !change.copies_data()) {
-                if let Some(known) = topology.partitions.get(&change.partition)
+                if let Some(known) = metadata.partitions.get(&change.partition)
                     && known
                         .leader
                         .is_some_and(|leader| !change.to.contains(&leader))
@@ -229,8 +229,8 @@ impl Step {
 
 impl Election<'_> {
     /// Returns the old leader, if it still leads.
-    pub fn present_leader(&self, topology: &Topology) -> Option<BrokerId> {
-        let leader = topology.partitions.get(&self.partition)?.leader;
+    pub fn present_leader(&self, metadata: &ClusterMetadata) -> Option<BrokerId> {
+        let leader = metadata.partitions.get(&self.partition)?.leader;
         leader.filter(|leader| self.old_leader == Some(*leader))
     }
 }

@@ -11,7 +11,7 @@ use super::plan::Purpose;
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Rack};
 use crate::basics::risk::Risk;
 use crate::basics::time::Millis;
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 
 /// The guard's answer about a plan: it may run, it needs approval, or it is held back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -19,8 +19,8 @@ use super::plan::Purpose;
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
+use crate::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
 use crate::kafka::per_replica::PerReplica;
-use crate::kafka::topology::{Partition, PartitionSet, Topology};
 
 /// Everything that one decision depends on, apart from the policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -33,15 +33,18 @@ pub struct Snapshot {
     pub reports: BTreeMap<NodeId, ReceivedReport>,
     /// All Tanist nodes. A majority counts all of them, even those without a report.
     pub voters: BTreeSet<NodeId>,
-    pub topology: Arc<Topology>,
+    #[serde(rename = "topology")]
+    pub metadata: Arc<ClusterMetadata>,
     #[serde(with = "Millis", rename = "topology_age_ms")]
-    pub topology_age: Duration,
-    /// The brokers that have sent the topology.
-    pub topology_sources: BTreeSet<BrokerId>,
+    pub metadata_age: Duration,
+    /// The brokers that have sent the metadata.
+    #[serde(rename = "topology_sources")]
+    pub metadata_sources: BTreeSet<BrokerId>,
     /// The partitions for which the age and the sources hold. No plan may name others.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
-    pub topology_scope: ReadScope,
-    /// The load of each broker in the whole cluster. `topology` may contain only the partitions
+    #[serde(rename = "topology_scope")]
+    pub metadata_scope: ReadScope,
+    /// The load of each broker in the whole cluster. `metadata` may contain only the partitions
     /// that the decision affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
     /// From the regular readings, which are some seconds old. Idle replicas of large brokers can
@@ -119,9 +122,9 @@ impl Snapshot {
         self.missing.contains(&other)
     }
 
-    /// Returns whether the topology is too old to show what an active broker leads now.
+    /// Returns whether the metadata is too old to show what an active broker leads now.
     pub fn may_lead_unseen(&self, broker: BrokerId) -> bool {
-        self.missing.contains(&MissingData::Topology) && self.topology.is_active(broker)
+        self.missing.contains(&MissingData::ClusterMetadata) && self.metadata.is_active(broker)
     }
 
     /// Returns when the remembered earlier outages of a broker began, oldest first.
@@ -266,7 +269,8 @@ pub struct IsolationLimits {
 #[serde(rename_all = "snake_case")]
 pub enum MissingData {
     Report(NodeId),
-    Topology,
+    #[serde(rename = "topology")]
+    ClusterMetadata,
     LogEnds(BrokerId),
     Probe(ProbeKind, ProbeError),
     /// The effective `min.insync.replicas` of some topics is unknown.
@@ -283,13 +287,13 @@ pub struct ReceivedReport {
     pub report: Report,
 }
 
-pub fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad> {
-    let mut loads: BTreeMap<BrokerId, BrokerLoad> = topology
+pub fn broker_loads(metadata: &ClusterMetadata) -> BTreeMap<BrokerId, BrokerLoad> {
+    let mut loads: BTreeMap<BrokerId, BrokerLoad> = metadata
         .brokers
         .keys()
         .map(|broker| (*broker, BrokerLoad::default()))
         .collect();
-    for (_, partition, topic) in topology.partitions_with_topics() {
+    for (_, partition, topic) in metadata.partitions_with_topics() {
         if let Some(leader) = partition.leader {
             let load = loads.entry(leader).or_default();
             load.partitions_led += 1;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::topology::NamedPartitions;
+use super::metadata::NamedPartitions;
 use crate::basics::ids::BrokerId;
 
 /// Partitions that an ACL hides from Tanist. Kafka leaves them out of its metadata without an

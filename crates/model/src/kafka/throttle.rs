@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::topology::PartitionSet;
+use super::metadata::PartitionSet;
 use crate::basics::ids::BrokerId;
 
 /// The limits of each broker in bytes per second: what it sends as a leader, and what it receives.

@@ -12,7 +12,7 @@ use crate::DurationCounts;
 use tanist_model::answer::group::{Diagnosis, GroupState, LagCause, MissingEvidence, Pace, Rates};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::OFFSETS_TOPIC;
+use tanist_model::kafka::metadata::OFFSETS_TOPIC;
 use tanist_model::operator::question::NamedPartition;
 use tanist_observe::partition_health::FreshFailures;
 
@@ -78,12 +78,12 @@ impl<'a> KafkaHealth<'a> {
         pings: &'a Pings,
         silent_brokers: &'a BTreeSet<BrokerId>,
     ) -> Self {
-        let topology = &context.topology;
-        let offsets_topic = topology
+        let metadata = &context.metadata;
+        let offsets_topic = metadata
             .topics
             .iter()
             .find(|(_, topic)| topic.name == OFFSETS_TOPIC);
-        let offsets_topic = offsets_topic.map(|(id, _)| (*id, topology.partitions_of(*id).count()));
+        let offsets_topic = offsets_topic.map(|(id, _)| (*id, metadata.partitions_of(*id).count()));
         Self {
             context,
             silent_brokers,
@@ -94,14 +94,14 @@ impl<'a> KafkaHealth<'a> {
 
     /// `last_known` is the broker that has last listed the group.
     pub(super) fn coordinator_state(&self, group: &str, last_known: BrokerId) -> CoordinatorState {
-        let topology = &self.context.topology;
+        let metadata = &self.context.metadata;
         let id = self.offsets_topic.and_then(|(topic, count)| {
             Some(PartitionId {
                 topic,
                 number: offsets_partition(group, i32::try_from(count).ok()?)?,
             })
         });
-        let found = id.and_then(|id| topology.partitions.get_key_value(&id));
+        let found = id.and_then(|id| metadata.partitions.get_key_value(&id));
         let broker = found.map_or(Some(last_known), |(_, partition)| partition.leader);
         if broker.is_none_or(|broker| self.silent_brokers.contains(&broker)) {
             return CoordinatorState::Unavailable(broker);
@@ -110,9 +110,9 @@ impl<'a> KafkaHealth<'a> {
             return CoordinatorState::Works;
         };
 
-        let topic = topology.topics.get(&id.topic);
+        let topic = metadata.topics.get(&id.topic);
         if !FreshFailures::default()
-            .outlook(topology, (id, partition, topic))
+            .outlook(metadata, (id, partition, topic))
             .now
             .accepts_writes()
         {
@@ -128,12 +128,12 @@ impl<'a> KafkaHealth<'a> {
     }
 
     fn leader(&self, id: &PartitionId) -> Option<BrokerId> {
-        self.context.topology.partitions.get(id)?.leader
+        self.context.metadata.partitions.get(id)?.leader
     }
 
     pub(super) fn partition_name(&self, id: &PartitionId) -> Option<NamedPartition> {
         Some(NamedPartition {
-            topic: self.context.topology.topics.get(&id.topic)?.name.clone(),
+            topic: self.context.metadata.topics.get(&id.topic)?.name.clone(),
             number: id.number,
         })
     }

@@ -365,7 +365,7 @@ impl Group {
             *kind != JumpKind::OverDeleted || loses_records(*topic, kafka)
         });
         let jumps = told.filter_map(|((topic, kind), (records, at))| {
-            let topic = kafka.context.topology.topics.get(topic)?.name.clone();
+            let topic = kafka.context.metadata.topics.get(topic)?.name.clone();
             Some(CommitJump {
                 kind: *kind,
                 topic,
@@ -392,7 +392,7 @@ impl Group {
         lost.retain(|topic, _| loses_records(*topic, kafka));
         let (topic, lost_records) = lost.into_iter().max_by_key(|(_, records)| *records)?;
         Some(RetentionRisk {
-            topic: kafka.context.topology.topics.get(&topic)?.name.clone(),
+            topic: kafka.context.metadata.topics.get(&topic)?.name.clone(),
             lost_records,
         })
     }
@@ -404,7 +404,7 @@ fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
     let retention = kafka.context.topic_settings.get(&topic).map(Retention::of);
     let name = kafka
         .context
-        .topology
+        .metadata
         .topics
         .get(&topic)
         .map_or("", |topic| &topic.name);

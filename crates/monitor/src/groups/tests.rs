@@ -6,9 +6,9 @@ use expect_test::expect;
 
 use super::cause::offsets_partition;
 use super::*;
-use tanist_failover::fixture::{partition, topic, topology_reading};
+use tanist_failover::fixture::{metadata_reading, partition, topic};
 use tanist_model::answer::group::{GroupView, LagCause, Standing};
-use tanist_model::kafka::topology::Topic;
+use tanist_model::kafka::metadata::Topic;
 use tanist_model::operator::query::GroupQuery;
 use tanist_text::Text;
 use tanist_text::render::answer::groups as text;
@@ -72,7 +72,7 @@ impl World {
             ping_ms: [3; 2],
             dead: None,
             context: GroupContext {
-                topology: topology_reading(cluster, Timestamp(0)).topology,
+                metadata: metadata_reading(cluster, Timestamp(0)).metadata,
                 ..GroupContext::default()
             },
             monitor: GroupMonitor::default(),
@@ -204,7 +204,7 @@ impl World {
             topic: topic(2),
             number,
         };
-        if self.context.topology.partitions.contains_key(&moved) {
+        if self.context.metadata.partitions.contains_key(&moved) {
             moved
         } else {
             partition(number)
@@ -212,7 +212,7 @@ impl World {
     }
 
     fn add_topic(&mut self, number: u8, name: &str) {
-        let topics = &mut Arc::make_mut(&mut self.context.topology).topics;
+        let topics = &mut Arc::make_mut(&mut self.context.metadata).topics;
         topics.insert(
             topic(number),
             Topic {
@@ -226,7 +226,7 @@ impl World {
     /// Moves the last two partitions into the topic t2.
     fn split_topic(&mut self) {
         self.add_topic(2, "t2");
-        let partitions = &mut Arc::make_mut(&mut self.context.topology).partitions;
+        let partitions = &mut Arc::make_mut(&mut self.context.metadata).partitions;
         for number in 2..4 {
             let moved = partitions.remove(&partition(number));
             partitions.extend(moved.map(|moved| {
@@ -266,10 +266,10 @@ impl World {
     }
 
     fn break_offsets_topic(&mut self) {
-        let topology = Arc::make_mut(&mut self.context.topology);
-        let mut only = topology.partitions[&partition(0)].clone();
+        let metadata = Arc::make_mut(&mut self.context.metadata);
+        let mut only = metadata.partitions[&partition(0)].clone();
         only.isr.remove(&BrokerId(2));
-        topology.topics.insert(
+        metadata.topics.insert(
             topic(9),
             Topic {
                 name: "__consumer_offsets".to_owned(),
@@ -278,7 +278,7 @@ impl World {
             },
         );
 
-        topology.partitions.insert(
+        metadata.partitions.insert(
             PartitionId {
                 topic: topic(9),
                 number: 0,

@@ -28,7 +28,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 /// Which follower copies from which leader. Nothing is known about a pair that is in neither map.
 ///
@@ -273,7 +273,7 @@ impl Readings {
             return None;
         }
         // A leader also waits for a replica that is about to join the ISR.
-        if isr_may_grow(waiting.partition, self.topology()?) {
+        if isr_may_grow(waiting.partition, self.metadata()?) {
             return None;
         }
 
@@ -351,8 +351,8 @@ impl Readings {
         }
 
         let topic = self
-            .topology()
-            .and_then(|topology| topology.topics.get(&id.topic));
+            .metadata()
+            .and_then(|metadata| metadata.topics.get(&id.topic));
         let working = partition.isr.len().saturating_sub(followers.len());
         let are_enough = partition
             .min_isr(topic)
@@ -418,11 +418,11 @@ impl Readings {
     }
 }
 
-fn isr_may_grow(partition: &Partition, topology: &Topology) -> bool {
+fn isr_may_grow(partition: &Partition, metadata: &ClusterMetadata) -> bool {
     partition
         .replicas
         .iter()
-        .any(|broker| !partition.isr.contains(broker) && topology.is_active(*broker))
+        .any(|broker| !partition.isr.contains(broker) && metadata.is_active(*broker))
 }
 
 /// How the table is filled.
@@ -467,7 +467,7 @@ impl Readings {
 
     /// Notes from which leaders a broker has copied. Must be called after each of its readings.
     pub(super) fn note_copying(&mut self, follower: BrokerId) {
-        let (Some(current), Some(logs)) = (&self.topology, self.log_ends.get(&follower)) else {
+        let (Some(current), Some(logs)) = (&self.metadata, self.log_ends.get(&follower)) else {
             return;
         };
 
@@ -476,7 +476,7 @@ impl Readings {
             .filter(|replica| replica.still_for().is_zero())
         {
             if let Some(grew_after) = replica.growth.grew_after
-                && let Some(partition) = current.topology.partitions.get(&replica.id)
+                && let Some(partition) = current.metadata.partitions.get(&replica.id)
                 && let Some(leader) = partition.leader.filter(|leader| *leader != follower)
                 && replica.has_grown_under_leader(partition)
             {
@@ -489,7 +489,7 @@ impl Readings {
 
     /// Notes which pairs stand still. Must be called after each reading of offsets or metadata.
     pub(super) fn note_waits(&mut self) {
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return;
         };
         let mut all = self.copy_table.waits.clone();
@@ -497,7 +497,7 @@ impl Readings {
         // Writes no longer wait for a follower that has left the ISR, but it still does not copy.
         for (pair, waits) in &mut all {
             waits.retain(|id, _| {
-                topology.partitions.get(id).is_some_and(|partition| {
+                metadata.partitions.get(id).is_some_and(|partition| {
                     partition.leader == Some(pair.leader)
                         && partition.replicas.contains(&pair.follower)
                         && !partition.isr.contains(&pair.follower)
@@ -517,7 +517,7 @@ impl Readings {
         }
 
         // A fenced broker has another failure, and may only need time to copy when it returns.
-        all.retain(|pair, waits| !waits.is_empty() && topology.is_active(pair.follower));
+        all.retain(|pair, waits| !waits.is_empty() && metadata.is_active(pair.follower));
         let before = std::mem::replace(&mut self.copy_table.waits, all);
         self.note_resumed_pairs(before);
     }

@@ -11,7 +11,7 @@ use super::log_dirs::BrokerLogDirs;
 use super::log_ends::per_second;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 /// Traffic differs between day and night, so a shorter measurement says little.
 const DAY: Duration = Duration::from_hours(24);
@@ -46,7 +46,7 @@ impl DailyTraffic {
         broker: BrokerId,
         at: Timestamp,
         dirs: &BrokerLogDirs,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
     ) {
         if let Some(newest) = self.last_readings.values().map(|(before, _)| *before).max() {
             let interval = measured_between(newest, at);
@@ -57,7 +57,7 @@ impl DailyTraffic {
             .replica_sizes()
             .iter()
             .map(|(id, _)| *id)
-            .filter(|id| is_led_by(id, broker, topology))
+            .filter(|id| is_led_by(id, broker, metadata))
             .collect();
 
         if let Some((before, led_before)) = self.last_readings.get(&broker) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// For each partition below its `min.insync.replicas`, the last ISR of that size that this node has
 /// seen. With a minimum of 1, no follower is known to have all records, so there is no entry.
@@ -21,7 +21,7 @@ impl LastIsrs {
             .is_some_and(|isr| isr.contains(&broker))
     }
 
-    pub(super) fn note(&mut self, before: &Topology, now: &Topology) {
+    pub(super) fn note(&mut self, before: &ClusterMetadata, now: &ClusterMetadata) {
         let mut last_isrs = BTreeMap::new();
         for (id, partition, topic) in now.partitions_with_topics() {
             let min_isr = partition.min_isr(topic).unwrap_or(1);

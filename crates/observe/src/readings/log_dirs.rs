@@ -9,8 +9,8 @@ use super::log_ends::{RATE_INTERVAL_MIN, per_second};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LogDirState, LogDirsReading};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use tanist_model::kafka::per_replica::BrokerValues;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// The newest reading of one broker's log directories, with the growth since the reading before.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -261,13 +261,13 @@ impl BrokerLogDirs {
     pub(super) fn led_growth_bytes_per_s(
         &self,
         broker: BrokerId,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
     ) -> Option<u64> {
         let rates = self.bytes_per_s.as_ref()?;
         Some(
             rates
                 .iter()
-                .filter(|(id, _)| is_led_by(id, broker, topology))
+                .filter(|(id, _)| is_led_by(id, broker, metadata))
                 .fold(0, |sum, (_, rate)| sum.saturating_add(*rate)),
         )
     }

@@ -10,8 +10,8 @@ use tanist_failover::timing::READING_GAP_MIN;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::kafka::per_replica::BrokerValues;
-use tanist_model::kafka::topology::{Partition, Topology};
 
 /// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes
 /// the rate too much.
@@ -200,11 +200,11 @@ impl BrokerLogEnds {
     }
 
     /// Forgets replicas that the broker no longer has, for example after a topic was deleted.
-    pub(super) fn retain_replicas(&mut self, broker: BrokerId, topology: &Topology) {
+    pub(super) fn retain_replicas(&mut self, broker: BrokerId, metadata: &ClusterMetadata) {
         let kept: Vec<ReplicaLogEnd> = self
             .replicas()
             .filter(|row| {
-                let partition = topology.partitions.get(&row.id);
+                let partition = metadata.partitions.get(&row.id);
                 partition.is_some_and(|partition| partition.replicas.contains(&broker))
             })
             .collect();

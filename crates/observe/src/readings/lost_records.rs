@@ -14,7 +14,7 @@ use tanist_model::failover::observation::OffsetsReading;
 use tanist_model::kafka::lost_records::{
     EpochEndsReading, EpochQuery, LeaderEpochEnd, LostRecords,
 };
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// Enough for the replicas of a partition to fail one after the other. If a log has diverged more
 /// elections ago, too few records count as lost.
@@ -43,13 +43,13 @@ impl Acknowledged {
     pub(super) fn note(
         &mut self,
         reading: &OffsetsReading,
-        topology: &Topology,
+        metadata: &ClusterMetadata,
     ) -> Vec<(PartitionId, LostRecords)> {
         let newest = Arc::make_mut(&mut self.newest);
         let unchecked = Arc::make_mut(&mut self.unchecked);
         let mut lost = Vec::new();
         for (id, high_watermark) in &reading.high_watermarks {
-            let Some((epoch, log_end)) = leaders_log_end(id, reading, topology) else {
+            let Some((epoch, log_end)) = leaders_log_end(id, reading, metadata) else {
                 continue;
             };
 
@@ -77,9 +77,9 @@ impl Acknowledged {
             }
         }
 
-        if newest.len() > topology.partitions.len() {
-            newest.retain(|id, _| topology.partitions.contains_key(id));
-            unchecked.retain(|id, _| topology.partitions.contains_key(id));
+        if newest.len() > metadata.partitions.len() {
+            newest.retain(|id, _| metadata.partitions.contains_key(id));
+            unchecked.retain(|id, _| metadata.partitions.contains_key(id));
         }
 
         lost
@@ -184,9 +184,9 @@ impl AcknowledgedLog {
 fn leaders_log_end(
     id: &PartitionId,
     reading: &OffsetsReading,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Option<(LeaderEpoch, Offset)> {
-    let partition = topology.partitions.get(id)?;
+    let partition = metadata.partitions.get(id)?;
     let end = reading.log_ends.get(id)?;
     let epoch = end.leader_epoch?;
 
@@ -198,7 +198,7 @@ fn leaders_log_end(
 mod tests {
     use super::*;
     use crate::readings::Readings;
-    use tanist_failover::fixture::{offsets_reading, partition, topology_reading};
+    use tanist_failover::fixture::{metadata_reading, offsets_reading, partition};
     use tanist_model::failover::observation::{Fact, LogEnd, Observation, ProbeRequest};
 
     const NOW: Timestamp = Timestamp(1);
@@ -213,7 +213,7 @@ mod tests {
     ) -> Option<ProbeRequest> {
         let brokers = "broker b1\nbroker b2\nbroker b3";
         let cluster = format!("{brokers}\np0 led b{leader} of 1,2,3 isr {leader} e {epoch}\n");
-        readings.note_topology(&topology_reading(&cluster, NOW));
+        readings.note_metadata(&metadata_reading(&cluster, NOW));
 
         let end = LogEnd {
             offset: Offset(log_end),

@@ -12,7 +12,7 @@ use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// If writes still wait after an election, three readings of the new leader show that.
 const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
@@ -39,14 +39,14 @@ impl Readings {
             all.insert(waiting.id, remedies);
         }
 
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return all;
         };
         if stalled_since.is_empty() {
             return all;
         }
 
-        for (id, partition) in &topology.partitions {
+        for (id, partition) in &metadata.partitions {
             let followers: Vec<BrokerId> = partition
                 .isr
                 .iter()
@@ -86,7 +86,7 @@ impl Readings {
     ///
     /// Each election restarts Kafka's wait for a bad follower. If one has not helped, further ones
     /// could keep the partition from ever working.
-    pub(super) fn note_elections(&mut self, new: &Topology) {
+    pub(super) fn note_elections(&mut self, new: &ClusterMetadata) {
         let mut elected = Vec::new();
         for (waiting, _) in self.stuck_partitions() {
             if let Some(now) = new.partitions.get(&waiting.id)
@@ -105,7 +105,7 @@ impl Readings {
     /// erases the evidence of the wait, but may not end it.
     ///
     /// If the old leader has left the ISR, as after a crash, the reason for the wait is gone.
-    pub(super) fn note_inherited_waits(&mut self, new: &Topology, read_at: Timestamp) {
+    pub(super) fn note_inherited_waits(&mut self, new: &ClusterMetadata, read_at: Timestamp) {
         let mut elected = Vec::new();
         for waiting in self.partitions_that_wait() {
             if let Some(now) = new.partitions.get(&waiting.id)
@@ -127,7 +127,7 @@ impl Readings {
         self.elected_while_waiting
             .iter()
             .filter(|(_, (_, elected_at))| now.since(*elected_at) < WAIT_SEEN_AGAIN_WITHIN)
-            .filter_map(|(id, _)| self.topology()?.partitions.get(id)?.leader)
+            .filter_map(|(id, _)| self.metadata()?.partitions.get(id)?.leader)
             .collect()
     }
 

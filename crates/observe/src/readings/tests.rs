@@ -2,7 +2,7 @@
 
 use super::*;
 use tanist_failover::fixture::{
-    PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading,
+    PLAIN, log_dirs_reading, metadata_reading, offsets_reading, parse, partition,
 };
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
 use tanist_model::failover::copying::StuckRemedy;
@@ -14,10 +14,10 @@ fn at(ms: u64) -> Timestamp {
 
 fn leader(readings: &Readings) -> (Option<BrokerId>, LeaderEpoch) {
     let partition = &readings
-        .topology
+        .metadata
         .as_ref()
         .expect("metadata")
-        .topology
+        .metadata
         .partitions[&partition(0)];
     (partition.leader, partition.leader_epoch)
 }
@@ -30,22 +30,22 @@ const MOVED: &str = "broker b1 rack a\n\
 #[test]
 fn older_leader_epoch_does_not_undo_an_election() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(MOVED, at(1)));
-    readings.note_topology(&topology_reading(PLAIN, at(2)));
+    readings.note_metadata(&metadata_reading(MOVED, at(1)));
+    readings.note_metadata(&metadata_reading(PLAIN, at(2)));
     assert_eq!(leader(&readings), (Some(BrokerId(2)), LeaderEpoch(8)));
 }
 
 #[test]
 fn metadata_answer_older_than_the_last_one_is_ignored() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(2)));
+    readings.note_metadata(&metadata_reading(PLAIN, at(2)));
     let fewer = PLAIN.replace("p0..p5", "p0..p1");
-    readings.note_topology(&topology_reading(&fewer, at(1)));
+    readings.note_metadata(&metadata_reading(&fewer, at(1)));
     assert_eq!(
         readings
-            .topology
+            .metadata
             .expect("metadata")
-            .topology
+            .metadata
             .partitions
             .len(),
         6
@@ -100,11 +100,11 @@ fn log_ends_of_deleted_topics_are_dropped() {
         )
     };
 
-    readings.note_topology(&topology_reading(PLAIN, at(1)));
+    readings.note_metadata(&metadata_reading(PLAIN, at(1)));
     readings.note_offsets(&reading_of(0..=6));
     let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
     assert_eq!(count(&readings), 6, "partition 6 does not exist yet");
-    readings.note_topology(&topology_reading(
+    readings.note_metadata(&metadata_reading(
         &format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n"),
         at(2),
     ));
@@ -148,7 +148,7 @@ fn last_growth_rate_is_kept_when_a_log_stops_growing() {
 #[test]
 fn incoming_bytes_need_two_log_dir_readings() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(
+    readings.note_metadata(&metadata_reading(
         &format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"),
         at(1),
     ));
@@ -172,7 +172,7 @@ fn incoming_bytes_need_two_log_dir_readings() {
 
 #[test]
 fn loads_count_leaders_replicas_and_shared_isrs() {
-    let loads = broker_loads(&parse(&format!("{PLAIN}p6 led b1 of 1 isr 1\n")).0.topology);
+    let loads = broker_loads(&parse(&format!("{PLAIN}p6 led b1 of 1 isr 1\n")).0.metadata);
     let of = |broker| loads[&BrokerId(broker)];
     assert_eq!(
         (of(1).partitions_led, of(1).replicas, of(1).shared_isrs),
@@ -188,7 +188,7 @@ fn loads_count_leaders_replicas_and_shared_isrs() {
             "{PLAIN}p0..p3 led b2 of 1,2,3 isr 1,2,3 internal\n"
         ))
         .0
-        .topology,
+        .metadata,
     );
     assert_eq!(
         (
@@ -215,7 +215,7 @@ fn newer_metadata_shows_which_moves_have_ended() {
                 .map(|number| (partition(number), OngoingReassignment::default()))
                 .into(),
         );
-        readings.note_topology(&topology_reading(&cluster, read_at));
+        readings.note_metadata(&metadata_reading(&cluster, read_at));
         readings
             .moving_partitions()
             .into_iter()
@@ -230,7 +230,7 @@ fn newer_metadata_shows_which_moves_have_ended() {
 #[test]
 fn writes_wait_for_followers_that_stop_copying() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(0)));
+    readings.note_metadata(&metadata_reading(PLAIN, at(0)));
     let waits = |readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: u64| {
         let sent_at = at(1000 * seconds);
         for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
@@ -304,7 +304,7 @@ fn writes_wait_for_followers_that_stop_copying() {
 /// Reads p0 from its leader b1 and from both followers. `None` is a withheld high watermark.
 fn read_p0(readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: Option<u64>) {
     let id = partition(0);
-    let known = readings.topology().unwrap().partitions[&id].clone();
+    let known = readings.metadata().unwrap().partitions[&id].clone();
     for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
         let end = LogEnd {
             offset: Offset(offset),
@@ -334,7 +334,7 @@ fn remedies_after(
 ) -> Vec<StuckRemedy> {
     let cluster = PLAIN.replace("min 2", &format!("min {min_isr}"));
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(&cluster, at(0)));
+    readings.note_metadata(&metadata_reading(&cluster, at(0)));
     for (turn, high_watermark) in (0..).zip(high_watermarks) {
         read_p0(&mut readings, 5 * turn, ends, *high_watermark);
     }
@@ -386,7 +386,7 @@ fn withheld_high_watermark_counts_as_standing_still() {
 /// high watermark is the lowest of them.
 fn after_rounds(logs: &[[u64; 3]]) -> Readings {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(0)));
+    readings.note_metadata(&metadata_reading(PLAIN, at(0)));
     for (turn, ends) in (0..).zip(logs) {
         read_p0(&mut readings, 5 * turn, *ends, ends.iter().copied().min());
     }

@@ -12,8 +12,8 @@ use super::Readings;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::ExhaustedThrottle;
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::kafka::topology::{Partition, PartitionSet, Topology};
 
 /// A throttle of more than this many times the traffic holds no follower back. That leaves room
 /// for bursts, and for a leader that sends each record to several followers.
@@ -102,22 +102,22 @@ impl Readings {
     }
 
     /// Notes which brokers have copied a new replica of a throttled topic since the metadata `before`.
-    pub(super) fn note_throttled_copies(&mut self, before: &Topology, now: Timestamp) {
+    pub(super) fn note_throttled_copies(&mut self, before: &ClusterMetadata, now: Timestamp) {
         // By then, Kafka drops a follower that is still held back.
         let counts_for = self.replica_lag_time_max();
         self.throttled_copy_at
             .retain(|_, at| now.since(*at) <= counts_for);
 
-        let Some(topology) = self
-            .topology()
-            .filter(|topology| !std::ptr::eq(before, *topology))
+        let Some(metadata) = self
+            .metadata()
+            .filter(|metadata| !std::ptr::eq(before, *metadata))
         else {
             return;
         };
         let mut copiers = BTreeSet::new();
         for (id, partition) in self
             .throttled_topics()
-            .flat_map(|topic| topology.partitions_of(*topic))
+            .flat_map(|topic| metadata.partitions_of(*topic))
         {
             if let Some(old) = before.partitions.get(&id) {
                 let joined = partition.isr.difference(&old.isr).copied();
@@ -137,7 +137,7 @@ impl Readings {
     /// Returns whether a throttle names an in-sync follower of a partition that has a replica on one
     /// of these brokers.
     pub fn throttles_followers_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return false;
         };
 
@@ -145,7 +145,7 @@ impl Readings {
             fetches
                 .partitions
                 .iter()
-                .filter_map(|id| topology.partitions.get(&id))
+                .filter_map(|id| metadata.partitions.get(&id))
                 .filter(|partition| partition.isr.contains(follower))
                 .flat_map(|partition| &partition.replicas)
                 .any(|replica| brokers.contains(replica))
@@ -241,7 +241,7 @@ impl Readings {
     /// missing measurements, and not for each decision.
     pub(super) fn sum_throttled_fetches(&self) -> BTreeMap<BrokerId, ThrottledFetches> {
         let mut sums: BTreeMap<BrokerId, ThrottledFetches> = BTreeMap::new();
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return sums;
         };
 
@@ -254,7 +254,7 @@ impl Readings {
             };
 
             let named: BTreeSet<&str> = named.split(',').collect();
-            for (id, partition) in topology.partitions_of(*topic) {
+            for (id, partition) in metadata.partitions_of(*topic) {
                 let growth = self.traffic(&id, partition);
 
                 // A replica outside of the ISR fetches too, and may join before the next reading.
@@ -286,7 +286,7 @@ impl Readings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_failover::fixture::{log_dirs_reading, partition, topic, topology_reading};
+    use tanist_failover::fixture::{log_dirs_reading, metadata_reading, partition, topic};
     use tanist_model::failover::observation::BrokerSettings;
 
     fn is_used_up(limit: u64, sizes: &[(i32, &[u64])]) -> bool {
@@ -297,7 +297,7 @@ mod tests {
     /// sizes of p0 and p1, or only of p0. A broker is read every 10 s.
     fn exhausted(limit: u64, sizes: &[(i32, &[u64])]) -> Option<ExhaustedThrottle> {
         let mut readings = Readings::default();
-        readings.note_topology(&topology_reading(
+        readings.note_metadata(&metadata_reading(
             "broker b1\nbroker b2\np0..p1 led b1 of 1,2 isr 1,2\n",
             Timestamp(1),
         ));

@@ -11,7 +11,7 @@ impl Readings {
     /// Returns whether clients have written to a leader after its last answer to this node. That
     /// stays true when the followers stop growing, because they may only have lost the leader too.
     pub(crate) fn has_unread_writes(&self, leader: BrokerId, answered_at: Timestamp) -> bool {
-        let Some(topology) = self.topology() else {
+        let Some(metadata) = self.metadata() else {
             return false;
         };
         let after = answered_at.plus(COPIED_WITHIN);
@@ -24,11 +24,11 @@ impl Readings {
         replicas
             .filter(|(_, log)| log.has_grown_after(after))
             .any(|(follower, log)| {
-                let Some(partition) = topology.partitions.get(&log.id) else {
+                let Some(partition) = metadata.partitions.get(&log.id) else {
                     return false;
                 };
                 // Coordinators also write to Kafka's own topics without a client.
-                let topic = topology.topics.get(&log.id.topic);
+                let topic = metadata.topics.get(&log.id.topic);
                 if partition.leader != Some(leader)
                     || !partition.isr.contains(&follower)
                     || !log.has_grown_under_leader(partition)
@@ -85,7 +85,7 @@ impl Readings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_failover::fixture::{offsets_reading, partition, topology_reading};
+    use tanist_failover::fixture::{metadata_reading, offsets_reading, partition};
     use tanist_model::basics::ids::LeaderEpoch;
     use tanist_model::failover::observation::LogEnd;
 
@@ -95,7 +95,7 @@ mod tests {
         let at = |seconds| Timestamp::default().plus(std::time::Duration::from_secs(seconds));
         let mut readings = Readings::default();
         let cluster = "broker b1\nbroker b2\np0 led b1 of 1,2 isr 1,2 e 0\n";
-        readings.note_topology(&topology_reading(cluster, at(1)));
+        readings.note_metadata(&metadata_reading(cluster, at(1)));
 
         for (broker, ends) in [(1, [(5, 5_000), (10, 10_000)].as_slice()), (2, follower)] {
             for &(second, offset) in ends {

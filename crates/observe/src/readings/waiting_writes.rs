@@ -15,7 +15,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::gap::{Gap, partition_limit};
 use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 /// Log ends are read every 5 s. A broker whose disk hangs does not answer.
 const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);
@@ -110,9 +110,9 @@ struct Conditions {
 impl Conditions {
     /// Returns `None` if the metadata lacks the partition.
     fn of(id: &PartitionId, readings: &Readings) -> Option<Self> {
-        let topology = readings.topology()?;
-        let partition = topology.partitions.get(id)?;
-        let min_isr = partition.min_isr(topology.topics.get(&id.topic));
+        let metadata = readings.metadata()?;
+        let partition = metadata.partitions.get(id)?;
+        let min_isr = partition.min_isr(metadata.topics.get(&id.topic));
 
         Some(Self {
             leader_epoch: partition.leader_epoch,
@@ -240,8 +240,8 @@ impl WaitingWrites {
 
     /// Forgets the partitions that the broker no longer leads. If it leads them again, their old
     /// writes are long gone.
-    pub(super) fn retain_led(&mut self, leader: BrokerId, topology: &Topology) {
-        self.0.retain(|id, _| is_led_by(id, leader, topology));
+    pub(super) fn retain_led(&mut self, leader: BrokerId, metadata: &ClusterMetadata) {
+        self.0.retain(|id, _| is_led_by(id, leader, metadata));
     }
 
     pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
@@ -336,7 +336,7 @@ impl WaitingWrites {
             .filter(|(_, write)| !write.conditions.is_below_min_isr)
             .filter_map(move |(id, write)| {
                 // A change of the ISR may have moved the high watermark since it was read.
-                let partition = readings.topology()?.partitions.get(id)?;
+                let partition = readings.metadata()?.partitions.get(id)?;
                 if partition.leader != Some(leader) || partition.isr != write.conditions.isr {
                     return None;
                 }

@@ -88,7 +88,7 @@ impl AffectedBrokers {
             | Fact::LateAnswer(_) => Self::NoBroker,
             Fact::Ping { .. }
             | Fact::Connection { .. }
-            | Fact::Topology(_)
+            | Fact::ClusterMetadata(_)
             | Fact::Quorum(_)
             | Fact::Offsets(_)
             | Fact::Unavailable { .. } => fact.broker().map_or(Self::All, Self::One),

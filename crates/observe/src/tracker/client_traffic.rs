@@ -15,8 +15,8 @@ use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
     ClientTraffic, LOG_END_INTERVAL, LogEnd, OffsetsReading, Reachability,
 };
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::Topology;
 
 /// If two readings are closer together and equal, they do not show yet that writing has stopped.
 const COMPARE_INTERVAL_MIN: Duration = Duration::from_millis(250);
@@ -77,15 +77,15 @@ impl ClientTrafficCheck {
     pub(super) fn new(
         suspect: BrokerId,
         unreachable_at: Timestamp,
-        topology: Option<&Topology>,
+        metadata: Option<&ClusterMetadata>,
     ) -> Self {
-        let led_partitions = topology
-            .map(|topology| led_user_partitions(suspect, topology))
+        let led_partitions = metadata
+            .map(|metadata| led_user_partitions(suspect, metadata))
             .unwrap_or_default();
         Self {
             unreachable_at,
-            out_of_sync: topology
-                .map(|topology| out_of_sync(&led_partitions, topology))
+            out_of_sync: metadata
+                .map(|metadata| out_of_sync(&led_partitions, metadata))
                 .unwrap_or_default(),
             led_partitions,
             replicas: BTreeMap::new(),
@@ -168,8 +168,8 @@ impl ClientTrafficCheck {
 
     /// Kafka's own rebalance can give an unreachable broker partitions again. These need new
     /// requests.
-    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
-        let led_now = led_user_partitions(broker, topology);
+    pub(super) fn update_led(&mut self, broker: BrokerId, metadata: &ClusterMetadata) {
+        let led_now = led_user_partitions(broker, metadata);
         let has_gained = !led_now.is_subset(&self.led_partitions);
         if has_gained {
             self.renew_probes();
@@ -177,7 +177,7 @@ impl ClientTrafficCheck {
         self.was_busy &= led_now == self.led_partitions;
 
         // A replica that has joined the ISR has grown by catching up, so its comparison begins anew.
-        let out_of_sync_now = out_of_sync(&led_now, topology);
+        let out_of_sync_now = out_of_sync(&led_now, metadata);
         for joined in self.out_of_sync.difference(&out_of_sync_now) {
             self.replicas.remove(joined);
         }
@@ -293,11 +293,11 @@ impl ReplicaGrowth {
 
 fn out_of_sync(
     partitions: &BTreeSet<PartitionId>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> BTreeSet<(PartitionId, BrokerId)> {
     let mut replicas = BTreeSet::new();
     for id in partitions {
-        if let Some(partition) = topology.partitions.get(id) {
+        if let Some(partition) = metadata.partitions.get(id) {
             let missing = partition
                 .replicas
                 .iter()
@@ -308,13 +308,13 @@ fn out_of_sync(
     replicas
 }
 
-fn led_user_partitions(leader: BrokerId, topology: &Topology) -> BTreeSet<PartitionId> {
-    topology
+fn led_user_partitions(leader: BrokerId, metadata: &ClusterMetadata) -> BTreeSet<PartitionId> {
+    metadata
         .partitions
         .iter()
         .filter(|(_, partition)| partition.leader == Some(leader))
         .filter(|(id, _)| {
-            topology
+            metadata
                 .topics
                 .get(&id.topic)
                 .is_none_or(|topic| !topic.internal)

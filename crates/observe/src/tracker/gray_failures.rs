@@ -20,7 +20,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// Brokers apply all elections of one batch before its first partition works. From this number on,
 /// they get as much time for that as after a start.
@@ -39,7 +39,7 @@ pub(super) struct GrayFailures {
     check_due_at: Timestamp,
     sample_due_at: Timestamp,
     /// The last metadata.
-    topology: Option<Arc<Topology>>,
+    metadata: Option<Arc<ClusterMetadata>>,
     /// For partitions with a new leader epoch: until then, their high watermark may stand still for
     /// that reason.
     partitions_settled_at: BTreeMap<PartitionId, Timestamp>,
@@ -54,7 +54,7 @@ impl GrayFailures {
     /// Must be called after `readings` has noted the observation.
     pub(super) fn note(&mut self, observation: &Observation, readings: &Readings) {
         match &observation.fact {
-            Fact::Topology(_) => self.note_leaders(observation.at, readings),
+            Fact::ClusterMetadata(_) => self.note_leaders(observation.at, readings),
             Fact::Forwarded { broker, sent_at } => {
                 if let Some(lag) = self.lags.get_mut(broker) {
                     lag.note_forwarded(*sent_at, observation.at);
@@ -66,14 +66,14 @@ impl GrayFailures {
 
     /// Restarts the clock of each partition that is new or has a new leader epoch, and of no other.
     fn note_leaders(&mut self, now: Timestamp, readings: &Readings) {
-        let Some(current) = &readings.topology else {
+        let Some(current) = &readings.metadata else {
             return;
         };
 
         self.partitions_settled_at
             .retain(|_, at| now.since(*at) < samples::SAMPLED_FOR);
-        let before = self.topology.replace(Arc::clone(&current.topology));
-        let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &current.topology)) else {
+        let before = self.metadata.replace(Arc::clone(&current.metadata));
+        let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &current.metadata)) else {
             return;
         };
 
@@ -81,7 +81,7 @@ impl GrayFailures {
         let mut new_leaders = 0;
         // Both lists are sorted, so one pass over each is enough.
         let mut known = before.partitions.iter().peekable();
-        for (id, partition) in &current.topology.partitions {
+        for (id, partition) in &current.metadata.partitions {
             while known.next_if(|(known_id, _)| *known_id < id).is_some() {}
             let old = known
                 .next_if(|(known_id, _)| *known_id == id)
@@ -340,7 +340,7 @@ fn answers(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {
 
 fn share_rack(one: BrokerId, other: BrokerId, readings: &Readings) -> bool {
     let [first, second] =
-        [one, other].map(|broker| readings.topology()?.brokers.get(&broker)?.rack.as_ref());
+        [one, other].map(|broker| readings.metadata()?.brokers.get(&broker)?.rack.as_ref());
     first.is_some() && first == second
 }
 

@@ -7,10 +7,10 @@ use super::*;
 use tanist_failover::fixture::{self, PLAIN, offsets_reading, partition};
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
 use tanist_model::failover::observation::{
-    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, ProbeError, QuorumReading,
-    TopologyReading,
+    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, MetadataReading, ProbeError,
+    QuorumReading,
 };
-use tanist_model::kafka::topology::{BrokerState, Registration};
+use tanist_model::kafka::metadata::{BrokerState, Registration};
 
 /// A tracker, and the probes that it has requested.
 struct Story {
@@ -34,7 +34,7 @@ impl Story {
             tracker,
             probes: Vec::new(),
         };
-        story.tracker.readings.note_topology(&topology_reading(0));
+        story.tracker.readings.note_metadata(&metadata_reading(0));
         for quarter in 0..20 {
             let now = at(0).minus(Duration::from_millis(250 * (19 - quarter)));
             for broker in 1..=3 {
@@ -47,8 +47,8 @@ impl Story {
                 offset: Offset(1),
                 leader_epoch: Some(LeaderEpoch(1)),
             };
-            let log_ends = topology_reading(0)
-                .topology
+            let log_ends = metadata_reading(0)
+                .metadata
                 .partitions
                 .keys()
                 .map(|id| (*id, end))
@@ -167,8 +167,8 @@ fn answered(broker: i32, sent_at: Timestamp) -> Fact {
     }
 }
 
-fn topology_reading(ms: u64) -> TopologyReading {
-    fixture::topology_reading(PLAIN, at(ms))
+fn metadata_reading(ms: u64) -> MetadataReading {
+    fixture::metadata_reading(PLAIN, at(ms))
 }
 
 fn refused_twice(story: &mut Story) {
@@ -204,7 +204,7 @@ fn two_refused_connections_make_a_broker_unreachable() {
             ProbeRequest::Quorum {
                 excluded: excluded()
             },
-            ProbeRequest::Topology {
+            ProbeRequest::ClusterMetadata {
                 excluded: excluded(),
                 attempt: 0
             }
@@ -418,11 +418,11 @@ fn broker_that_was_never_probed_stays_unknown() {
 fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
     let local_health = |state: Option<BrokerState>| {
         let mut story = Story::healthy();
-        let mut reading = topology_reading(1);
-        let topology = Arc::make_mut(&mut reading.topology);
+        let mut reading = metadata_reading(1);
+        let metadata = Arc::make_mut(&mut reading.metadata);
         for broker in [1, 2].map(BrokerId) {
-            let registration = topology.brokers.remove(&broker).unwrap();
-            topology.brokers.extend(state.map(|state| {
+            let registration = metadata.brokers.remove(&broker).unwrap();
+            metadata.brokers.extend(state.map(|state| {
                 (
                     broker,
                     Registration {
@@ -433,7 +433,7 @@ fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
             }));
         }
 
-        story.tracker.readings.note_topology(&reading);
+        story.tracker.readings.note_metadata(&reading);
         for ms in (250..9000).step_by(250) {
             story.fact(at(ms), answered(3, at(ms)));
             let _ = story.tracker.tick(at(ms));
@@ -518,8 +518,8 @@ fn growth_under_a_new_leader_is_no_client_traffic() {
     story.offsets(60, 2, 100, 7);
     story.offsets(400, 2, 150, 8);
     assert_eq!(story.sees(400).client_traffic, ClientTraffic::Unknown);
-    let reading = fixture::topology_reading(&PLAIN.replace("led b1", "led b2"), at(500));
-    story.fact(at(500), Fact::Topology(reading));
+    let reading = fixture::metadata_reading(&PLAIN.replace("led b1", "led b2"), at(500));
+    story.fact(at(500), Fact::ClusterMetadata(reading));
     story.offsets(800, 2, 200, 8);
     story.offsets(1200, 2, 300, 8);
     assert_eq!(story.sees(1200).client_traffic, ClientTraffic::Unknown);
@@ -686,12 +686,12 @@ fn log_ends_are_reported_at_once_while_a_broker_is_unreachable() {
 fn crash_causes_one_metadata_request_to_brokers() {
     let mut story = Story::healthy();
     story.tracker.readings = Readings::default();
-    story.tracker.readings.note_topology(&topology_reading(0));
+    story.tracker.readings.note_metadata(&metadata_reading(0));
     let requests = |story: &Story| {
         story
             .probes
             .iter()
-            .filter(|probe| matches!(probe, ProbeRequest::Topology { .. }))
+            .filter(|probe| matches!(probe, ProbeRequest::ClusterMetadata { .. }))
             .count()
     };
 
@@ -704,9 +704,9 @@ fn crash_causes_one_metadata_request_to_brokers() {
 #[test]
 fn metadata_is_reported_at_once_while_a_broker_is_unreachable() {
     let mut story = Story::healthy();
-    assert!(!story.fact(at(6), Fact::Topology(topology_reading(5))));
+    assert!(!story.fact(at(6), Fact::ClusterMetadata(metadata_reading(5))));
     refused_twice(&mut story);
-    assert!(story.fact(at(65), Fact::Topology(topology_reading(60))));
+    assert!(story.fact(at(65), Fact::ClusterMetadata(metadata_reading(60))));
 }
 
 #[test]

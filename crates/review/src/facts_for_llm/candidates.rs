@@ -69,7 +69,7 @@ pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> 
     let mut choices = plan.choices.clone();
 
     // A failback also lists partitions that keep their leader.
-    let partitions = &snapshot.topology.partitions;
+    let partitions = &snapshot.metadata.partitions;
     for choice in choices.iter_mut().filter(|choice| choice.chosen.is_some()) {
         choice.partitions = choice
             .partitions
@@ -155,7 +155,7 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
         let partitions = choice
             .partitions
             .iter()
-            .filter_map(|id| snapshot.topology.partitions.get(&id));
+            .filter_map(|id| snapshot.metadata.partitions.get(&id));
         let isrs = partitions.map(|partition| partition.isr.clone());
         in_sync = isrs.reduce(|one, other| &one & &other).unwrap_or_default();
     }
@@ -238,7 +238,7 @@ fn replica_state(
     choice: &LeaderChoice,
     snapshot: &Snapshot,
 ) -> ReplicaState {
-    let Some(partition) = snapshot.topology.partitions.get(&id) else {
+    let Some(partition) = snapshot.metadata.partitions.get(&id) else {
         return ReplicaState::LagUnknown;
     };
     if !partition.isr.contains(&broker) {
@@ -273,7 +273,7 @@ fn replica_state(
 }
 
 fn rack_relation(broker: BrokerId, plan: &Plan, snapshot: &Snapshot) -> RackRelation {
-    let brokers = &snapshot.topology.brokers;
+    let brokers = &snapshot.metadata.brokers;
     let own = brokers.get(&broker).and_then(|known| known.rack.as_ref());
 
     let mut relation = RackRelation::NoFailedBroker;

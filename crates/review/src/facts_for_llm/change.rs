@@ -13,7 +13,7 @@ use tanist_model::change::recovery::Loss;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_record::BrokerRecord;
 use tanist_model::failover::review::{PlanStage, ReviewBrief};
-use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_model::settings::people::PersonSetting;
 use tanist_text::render::failover::house_rules::{Receivers, change_figures};
 use tanist_text::render::formatting::count_text;
@@ -29,7 +29,7 @@ const VALUE_CHARS_MAX: usize = 20;
 /// milliseconds since 1970 UTC, and matters only for house rules.
 pub fn build_change_brief(
     change: &Change,
-    topology: Option<&Topology>,
+    metadata: Option<&ClusterMetadata>,
     brokers: &BTreeMap<BrokerId, BrokerRecord>,
     policy: &Policy,
     wall_ms: u64,
@@ -41,8 +41,8 @@ pub fn build_change_brief(
         .collect();
 
     statements.extend(
-        topology
-            .map(|topology| receivers(plan, topology))
+        metadata
+            .map(|metadata| receivers(plan, metadata))
             .unwrap_or_default(),
     );
     statements.extend(recovery_statements(plan));
@@ -53,14 +53,14 @@ pub fn build_change_brief(
     }
 
     statements.push(undo_text(plan).to_owned());
-    statements.extend(change_figures(plan, topology));
+    statements.extend(change_figures(plan, metadata));
     let requester = if change.by == Actor::Tanist {
         "Tanist itself"
     } else {
         "A person"
     };
     statements.push(format!("{requester} has asked for this change."));
-    statements.push(brokers_down(topology));
+    statements.push(brokers_down(metadata));
     statements.extend(open_outages(brokers));
 
     ReviewBrief {
@@ -69,20 +69,20 @@ pub fn build_change_brief(
         planned_at: None,
         hindsight: Vec::new(),
         statements,
-        rule_check: topology
-            .and_then(|topology| change_rule_check(change, topology, policy, wall_ms)),
+        rule_check: metadata
+            .and_then(|metadata| change_rule_check(change, metadata, policy, wall_ms)),
         doubts: policy.llm.doubts,
     }
 }
 
 /// Names the brokers that get leadership or replicas.
-fn receivers(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
+fn receivers(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<String> {
     let Receivers {
         leaders, replicas, ..
-    } = Receivers::of(plan, topology);
+    } = Receivers::of(plan, metadata);
     let mut lagging = BTreeSet::new();
     for moved in plan.steps.iter().flat_map(ChangeStep::moved_partitions) {
-        let Some(partition) = topology.partitions.get(&moved.partition) else {
+        let Some(partition) = metadata.partitions.get(&moved.partition) else {
             continue;
         };
         lagging.extend(
@@ -284,12 +284,12 @@ fn value_text(value: Option<&str>) -> &str {
     }
 }
 
-fn brokers_down(topology: Option<&Topology>) -> String {
-    let Some(topology) = topology else {
+fn brokers_down(metadata: Option<&ClusterMetadata>) -> String {
+    let Some(metadata) = metadata else {
         return "It is not known whether brokers are down.".to_owned();
     };
 
-    let down: BTreeSet<_> = topology
+    let down: BTreeSet<_> = metadata
         .brokers
         .iter()
         .filter(|(_, known)| known.state != BrokerState::Active)

@@ -58,7 +58,7 @@ fn affected_traffic(kind: FindingKind, plan: &Plan, snapshot: &Snapshot) -> Stri
 
     let mut led = Vec::new();
     let mut followed = Vec::new();
-    for (id, partition) in &snapshot.topology.partitions {
+    for (id, partition) in &snapshot.metadata.partitions {
         if partition
             .leader
             .is_some_and(|leader| failed.contains(&leader))
@@ -120,7 +120,7 @@ fn concerned_partitions(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<PartitionI
         .chain(plan.isolated_broker())
         .collect();
     snapshot
-        .topology
+        .metadata
         .partitions
         .iter()
         .filter(|(_, partition)| !partition.isr.is_disjoint(&failed))
@@ -132,7 +132,7 @@ fn concerned_partitions(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<PartitionI
 /// Describes the weakest ISR after all steps of a plan. This comes from the steps and
 /// the snapshot, so that the model can notice a mistake of the planner.
 pub(crate) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<String> {
-    let topology = &snapshot.topology;
+    let metadata = &snapshot.metadata;
     let failures: BTreeMap<BrokerId, FindingKind> = detect(snapshot, policy)
         .iter()
         .map(|found| (found.broker, found.kind))
@@ -142,8 +142,8 @@ pub(crate) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) 
 
     let mut isrs = BTreeMap::new();
     for id in concerned_partitions(plan, snapshot) {
-        if let Some(partition) = topology.partitions.get(&id) {
-            let minimum = partition.min_isr(topology.topics.get(&id.topic));
+        if let Some(partition) = metadata.partitions.get(&id) {
+            let minimum = partition.min_isr(metadata.topics.get(&id.topic));
             let mut working = &partition.isr - &not_copying;
             // A slow follower still works where it leads.
             working.extend(

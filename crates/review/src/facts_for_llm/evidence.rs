@@ -14,7 +14,7 @@ use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::failover::plan::{Origin, Plan};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_text::render::formatting::{count_text, duration_text, join_and};
 use tanist_text::render::sentences;
 
@@ -280,7 +280,7 @@ fn weaknesses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vec<Str
     if snapshot.constraints.maintenance.contains(&broker) {
         clauses.push(format!("{broker} is in maintenance"));
     }
-    let registration = snapshot.topology.brokers.get(&broker);
+    let registration = snapshot.metadata.brokers.get(&broker);
     if registration.is_some_and(|known| known.state == BrokerState::Fenced) {
         clauses.push(format!("Kafka has fenced {broker}"));
     }
@@ -321,7 +321,7 @@ pub(crate) fn about_other_brokers(
     let mut healthy = 0_usize;
     let mut unwell = Vec::new();
     for &broker in snapshot
-        .topology
+        .metadata
         .brokers
         .keys()
         .filter(|id| !subjects.contains(id))

@@ -28,7 +28,7 @@ pub(crate) fn broker_list(brokers: &BTreeSet<BrokerId>) -> String {
 
 /// Returns how many records a partition got per second when it last grew. 0 if it is idle.
 pub(crate) fn records_per_s(id: PartitionId, snapshot: &Snapshot) -> u64 {
-    let partition = snapshot.topology.partitions.get(&id);
+    let partition = snapshot.metadata.partitions.get(&id);
     write_rate(
         &id,
         partition.and_then(|partition| partition.leader),

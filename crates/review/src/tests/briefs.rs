@@ -22,7 +22,7 @@ use tanist_model::failover::plan::{
 
 use tanist_model::failover::review::PlanStage;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 /// Texts that users of the cluster can choose.
 #[derive(Debug, Clone)]
@@ -44,13 +44,13 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
 
     text.extend((1..=3).map(|node| format!("n{node} sees b1 refused 90ms\n")));
     let (mut snapshot, _) = parse(&text);
-    let topology = Arc::make_mut(&mut snapshot.topology);
-    topology.cluster = ClusterId(chosen.cluster.clone());
-    topology
+    let metadata = Arc::make_mut(&mut snapshot.metadata);
+    metadata.cluster = ClusterId(chosen.cluster.clone());
+    metadata
         .topics
         .values_mut()
         .for_each(|topic| topic.name.clone_from(&chosen.topic));
-    for (broker, registration) in &mut topology.brokers {
+    for (broker, registration) in &mut metadata.brokers {
         registration.rack = Some(Rack(chosen.racks[usize::from(broker.0 % 2 == 0)].clone()));
     }
 
@@ -220,7 +220,7 @@ fn prompt_states_facts_against_the_plan() {
         finding.catch_up.state = MetadataLagState::CaughtUp;
         finding.client_traffic = ClientTraffic::Active(2);
         finding.unreachable_brokers = 2;
-        let partitions = &mut Arc::make_mut(&mut snapshot.topology).partitions;
+        let partitions = &mut Arc::make_mut(&mut snapshot.metadata).partitions;
         partitions.values_mut().next().unwrap().isr = BTreeSet::from([BrokerId(1)]);
     };
     check(
@@ -304,7 +304,7 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
 #[test]
 fn prompt_for_200_000_partitions_is_short_and_shows_the_worst_choice() {
     let (finding, _, mut snapshot) = world(&plain(), 100, 1);
-    let partitions = &mut Arc::make_mut(&mut snapshot.topology).partitions;
+    let partitions = &mut Arc::make_mut(&mut snapshot.metadata).partitions;
     let mut choices = Vec::new();
     for number in 0..200_000 {
         let chosen = BrokerId(2 + number % 99);

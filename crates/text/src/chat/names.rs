@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tanist_model::basics::ids::Rack;
 use tanist_model::basics::similar::meant_rack;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// The names that sentences can refer to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -16,15 +16,16 @@ pub struct Names {
 }
 
 impl Names {
-    /// Collects the names of topics and racks. The groups stay empty, because a topology has none.
-    pub fn of(topology: &Topology) -> Self {
+    /// Collects the names of topics and racks. The groups stay empty, because the metadata has
+    /// none.
+    pub fn of(metadata: &ClusterMetadata) -> Self {
         Self {
-            topics: topology
+            topics: metadata
                 .topics
                 .values()
                 .map(|topic| topic.name.clone())
                 .collect(),
-            racks: topology
+            racks: metadata
                 .brokers
                 .values()
                 .filter_map(|broker| broker.rack.clone())

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{PartitionId, TopicId};
 use tanist_model::basics::input::Reason;
-use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, PartitionSet};
 
 use super::Style;
 use crate::{Part, Text, ToText};
@@ -316,8 +316,8 @@ impl TopicNames {
     }
 
     /// Returns the topic names of the cluster metadata.
-    pub(super) fn from_topology(topology: &Topology) -> Self {
-        let names = topology
+    pub(super) fn from_metadata(metadata: &ClusterMetadata) -> Self {
+        let names = metadata
             .topics
             .iter()
             .map(|(id, topic)| (*id, topic.name.clone()))
@@ -342,7 +342,7 @@ impl TopicNames {
         for record in records {
             if let Body::Decided(decision) = &record.body {
                 all.names
-                    .extend(Self::from_topology(&decision.snapshot.topology).names);
+                    .extend(Self::from_metadata(&decision.snapshot.metadata).names);
             }
         }
         all

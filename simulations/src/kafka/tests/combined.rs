@@ -12,7 +12,7 @@ use crate::kafka::protocol::{Acks, Answer, Client, ClientEvent, ClusterRequest, 
 use crate::kafka::spec::{ClusterSpec, Version, isolated_controllers};
 use crate::kafka::timing;
 use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// Creates three combined nodes. Broker 1 leads all partitions, and its controller is the active
 /// one.

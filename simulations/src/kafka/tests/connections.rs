@@ -14,7 +14,7 @@ use crate::kafka::protocol::{
 use crate::kafka::spec::Version;
 use tanist_kafka_operations::{Reassignment, ReplicationFactorChange};
 use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 #[test]
 fn kill_closes_connections_but_stop_does_not() {

@@ -10,7 +10,7 @@ use crate::kafka::protocol::{Acks, Answer, ClusterRequest, Endpoint, Reply, Requ
 use crate::kafka::spec::Version;
 use crate::kafka::timing;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 #[test]
 fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {

@@ -56,7 +56,7 @@ fn forecast_matches_what_happens_after_the_failure() {
 
         lab.run(secs(SETTLE_S));
 
-        let before = lab.kafka.topology();
+        let before = lab.kafka.metadata();
         let forecast = FreshFailures::default().forecast(&before, &victims);
         victims
             .iter()

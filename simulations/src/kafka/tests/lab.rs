@@ -318,8 +318,8 @@ impl Lab {
                 Request::Metadata(BTreeSet::new()),
                 Duration::from_millis(50),
             );
-            if let Some(Answer::Reply(Reply::Metadata(topology))) = answer {
-                views.push(topology);
+            if let Some(Answer::Reply(Reply::Metadata(metadata))) = answer {
+                views.push(metadata);
             }
         }
 

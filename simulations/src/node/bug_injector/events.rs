@@ -11,12 +11,12 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::metadata::PartitionSet;
 
 use super::BugInjector;
 
 /// Number of events after which a node gets no new metadata.
-const STALE_TOPOLOGY_AFTER_EVENTS: u64 = 500;
+const STALE_METADATA_AFTER_EVENTS: u64 = 500;
 
 /// A node skips every ninth record.
 const SKIP_EVERY_RECORDS: u64 = 9;
@@ -35,12 +35,12 @@ impl BugInjector {
                 }),
             ) => Vec::new(),
             (
-                InjectedBug::StaleTopology,
+                InjectedBug::StaleMetadata,
                 Event::Observed(Observation {
-                    fact: Fact::Topology(_),
+                    fact: Fact::ClusterMetadata(_),
                     ..
                 }),
-            ) if self.events_seen > STALE_TOPOLOGY_AFTER_EVENTS => Vec::new(),
+            ) if self.events_seen > STALE_METADATA_AFTER_EVENTS => Vec::new(),
             (InjectedBug::SkipsRecords, event @ Event::Committed { .. }) => {
                 self.events_seen = self.events_seen.wrapping_add(1);
                 let skips = self.me == NodeId(2)
@@ -161,8 +161,8 @@ impl BugInjector {
             (Fact::Quorum(reading), Some(silent)) => {
                 reading.log_ends.remove(&silent);
             }
-            (Fact::Topology(reading), Some(silent)) => {
-                for partition in Arc::make_mut(&mut reading.topology).partitions.values_mut() {
+            (Fact::ClusterMetadata(reading), Some(silent)) => {
+                for partition in Arc::make_mut(&mut reading.metadata).partitions.values_mut() {
                     if partition.leader != Some(silent) {
                         partition.isr.remove(&silent);
                     }
@@ -181,11 +181,11 @@ impl BugInjector {
                 };
             }
             Event::Observed(Observation {
-                fact: Fact::Topology(reading),
+                fact: Fact::ClusterMetadata(reading),
                 ..
             }) => {
                 let names = reading
-                    .topology
+                    .metadata
                     .topics
                     .values()
                     .map(|topic| topic.name.as_str());

@@ -160,7 +160,7 @@ fn choose_other_replica(record: &mut Record) {
 
 /// Makes another in-sync replica the new leader.
 fn swap_target(one: &mut Move, not: BrokerId, snapshot: &Snapshot) {
-    let known = &snapshot.topology.partitions;
+    let known = &snapshot.metadata.partitions;
     let in_sync = |broker: &BrokerId| {
         one.partitions.iter().all(|id| {
             known

@@ -198,7 +198,7 @@ fn plan_view(entry: &AuditEntry, decision: &Decision, state: PlanState) -> Optio
     let plan = decision.plan.clone()?;
     let digest = decision.plan_digest?;
     let incident = entry.record.incident?;
-    let topics = decision.snapshot.topology.topics.iter();
+    let topics = decision.snapshot.metadata.topics.iter();
     Some(PlanView {
         digest,
         incident,

@@ -9,7 +9,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{IncidentId, PartitionId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::question::{NamedPartition, WhyQuestion};
 use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_text::render::{self, ReadFrom};
@@ -37,7 +37,7 @@ impl HistoryReader {
     pub(super) async fn why(
         &self,
         question: &WhyQuestion,
-        topology: Option<&Topology>,
+        metadata: Option<&ClusterMetadata>,
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let mut found = RecordsByIndex::new();
@@ -112,7 +112,7 @@ impl HistoryReader {
         }
 
         let records: Vec<(RecordIndex, Record)> = found.into_iter().collect();
-        let mut explanation = render::why(question, &records, read_from, topology, session_timeout);
+        let mut explanation = render::why(question, &records, read_from, metadata, session_timeout);
 
         // If nothing was found, the answer can be in any gap.
         let first = explanation.cites.first().copied().unwrap_or_default();
@@ -279,7 +279,7 @@ fn topics_named<'a>(
         let Body::Decided(decision) = &record.body else {
             return None;
         };
-        Some(&decision.snapshot.topology.topics)
+        Some(&decision.snapshot.metadata.topics)
     });
     named
         .flat_map(|topics| {

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time;
 
 use crate::admin;
-use tanist_kafka_client::wire::{Connection, TopicFilter, Topology};
+use tanist_kafka_client::wire::{Connection, MetadataView, TopicFilter};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct PartitionLeader {
@@ -32,7 +32,7 @@ impl LeaderMap {
     }
 
     /// Adds a broker's answer. Returns whether anything has changed.
-    fn update(&mut self, answer: &Topology) -> bool {
+    fn update(&mut self, answer: &MetadataView) -> bool {
         let before = self.clone();
         for broker in &answer.brokers {
             if let Ok(ip) = broker.endpoint.host.parse() {
@@ -111,7 +111,7 @@ async fn poll_broker(
         };
         if let Some(connection) = connection
             && let Ok(answer) = connection
-                .topology(TopicFilter::Named(&names), ANSWER_TIMEOUT)
+                .metadata(TopicFilter::Named(&names), ANSWER_TIMEOUT)
                 .await
         {
             updates.send_if_modified(|map| map.update(&answer.body));

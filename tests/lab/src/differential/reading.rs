@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::action::Action;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// What was read from a real or simulated cluster at one stage of a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

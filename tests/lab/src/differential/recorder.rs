@@ -10,7 +10,7 @@ use super::reading::{
 use super::recording::{CellRecord, DurationClass, ReadingStage, StageRecord};
 use super::script::CellBatch;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// Collects the results of one batch.
 #[derive(Debug, Default)]

@@ -42,7 +42,7 @@ async fn open(cluster: &Cluster, broker: BrokerId) -> Connection {
 async fn two_answers(connection: &Connection) -> Duration {
     let began = clock::now();
     for _ in 0..2 {
-        connection.topology(TopicFilter::All, SOON).await.unwrap();
+        connection.metadata(TopicFilter::All, SOON).await.unwrap();
     }
     began.elapsed()
 }
@@ -159,7 +159,7 @@ async fn led_partitions(cluster: &Cluster, topic: &TopicView) -> usize {
     let names = [topic.name.clone()];
     let metadata = open(cluster, HEALTHY)
         .await
-        .topology(TopicFilter::Named(&names), SOON)
+        .metadata(TopicFilter::Named(&names), SOON)
         .await
         .unwrap()
         .body;

@@ -14,14 +14,14 @@ use crate::failover::decision::Decision;
 use crate::failover::finding_kind::FindingKind;
 use crate::failover::outcome::Outcome;
 use crate::failover::plan::Plan;
-use crate::kafka::topology::Topology;
+use crate::kafka::metadata::ClusterMetadata;
 use crate::operator::notification::LOST_RECORDS;
 
 /// Who leads now. The audit log does not show every election of Kafka itself.
 #[derive(Debug, Clone, Copy)]
 pub enum PresentLeaders<'a> {
     Unknown,
-    InTopology(&'a Topology),
+    InMetadata(&'a ClusterMetadata),
     InList(&'a [PartitionView]),
 }
 
@@ -163,13 +163,13 @@ impl<'a> History<'a> {
         leaders.has_led_nothing |= finding.partitions_led == 0;
         leaders.has_failed_only_as_follower &= finding.leaders_to_replace() == 0;
 
-        let topology = &decision.snapshot.topology;
-        for (id, partition) in &topology.partitions {
+        let metadata = &decision.snapshot.metadata;
+        for (id, partition) in &metadata.partitions {
             match partition.leader {
                 Some(leader) if leader == broker => {
                     leaders.led.insert(*id);
                     self.led_last.insert(*id);
-                    if let Some(topic) = topology.topics.get(&id.topic) {
+                    if let Some(topic) = metadata.topics.get(&id.topic) {
                         let name = leaders.topics.entry(id.topic);
                         name.or_insert_with(|| topic.name.clone());
                     }
@@ -252,8 +252,8 @@ impl<'a> History<'a> {
         let ids = led.iter().chain(takeovers.chosen.keys());
         match present {
             PresentLeaders::Unknown => None,
-            PresentLeaders::InTopology(topology) => ids
-                .map(|id| Some((*id, topology.partitions.get(id)?.leader)))
+            PresentLeaders::InMetadata(metadata) => ids
+                .map(|id| Some((*id, metadata.partitions.get(id)?.leader)))
                 .collect(),
             PresentLeaders::InList(list) => {
                 let by_name: BTreeMap<_, _> = list

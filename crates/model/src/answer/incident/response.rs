@@ -78,7 +78,7 @@ pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&Record]) -> b
 
     replaced.at.0.abs_diff(ended_at_ms) <= APART_MAX_MS
         && decision_of(&replaced.body)
-            .is_some_and(|decision| !decision.snapshot.topology.is_active(broker))
+            .is_some_and(|decision| !decision.snapshot.metadata.is_active(broker))
 }
 
 pub(super) fn interventions(records: &[&Record]) -> Vec<Intervention> {

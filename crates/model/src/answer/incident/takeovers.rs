@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::{BrokerId, PartitionId};
 use crate::failover::outcome::{Outcome, StepStatus};
 use crate::failover::plan::{Origin, Plan, Reasons, RecordsAtRisk, WinReason};
-use crate::kafka::topology::{PartitionSet, Topology};
+use crate::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 /// What Tanist's plans have done to the partitions of one failed broker. The Raft leader keeps this
 /// part of a summary for its alerts, because it cannot read the audit log.
@@ -120,10 +120,10 @@ impl Takeovers {
     }
 
     /// Returns whether brokers have taken over, and all of them still lead these partitions.
-    pub fn are_current(&self, topology: &Topology) -> bool {
+    pub fn are_current(&self, metadata: &ClusterMetadata) -> bool {
         !self.chosen.is_empty()
             && self.chosen.iter().all(|(id, (leader, _))| {
-                topology
+                metadata
                     .partitions
                     .get(id)
                     .is_some_and(|partition| partition.leader == Some(*leader))

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{BrokerId, Rack};
 use crate::basics::json::is_default;
-use crate::kafka::topology::PartitionSet;
+use crate::kafka::metadata::PartitionSet;
 
 /// The candidates of partitions for which the result is the same.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

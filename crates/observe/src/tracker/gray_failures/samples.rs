@@ -13,7 +13,7 @@ use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::LOG_END_INTERVAL;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
@@ -42,13 +42,13 @@ pub(super) fn of_high_watermarks(
     readings: &Readings,
 ) -> Sample {
     let mut sample = Sample::new();
-    let Some(topology) = readings.topology() else {
+    let Some(metadata) = readings.metadata() else {
         return sample;
     };
 
     let mut open: Vec<UncopiedRecords> = readings
         .uncopied_records()
-        .filter(|uncopied| may_move(uncopied, topology) && is_recent(uncopied, settled_at, now))
+        .filter(|uncopied| may_move(uncopied, metadata) && is_recent(uncopied, settled_at, now))
         .collect();
     let stands_still = open.iter().any(|uncopied| uncopied.still_for >= STILL_MIN);
     if !stands_still {
@@ -73,14 +73,14 @@ pub(super) fn of_high_watermarks(
     let mut partitions: BTreeSet<PartitionId> = sample.values().flatten().copied().collect();
     let involved: BTreeSet<BrokerId> = partitions
         .iter()
-        .flat_map(|id| isr_of(*id, topology))
+        .flat_map(|id| isr_of(*id, metadata))
         .collect();
     for broker in involved {
         partitions.extend(copied_by(broker, now, readings));
     }
 
     for id in partitions {
-        for broker in isr_of(id, topology) {
+        for broker in isr_of(id, metadata) {
             sample.entry(broker).or_default().insert(id);
         }
     }
@@ -96,7 +96,7 @@ pub(super) fn add_unmeasured_lags(
     now: Timestamp,
     readings: &Readings,
 ) {
-    let Some(topology) = readings.topology() else {
+    let Some(metadata) = readings.metadata() else {
         return;
     };
 
@@ -104,7 +104,7 @@ pub(super) fn add_unmeasured_lags(
         // Brokers are busy after an election, and their followers need a moment.
         let has_settled = settled_at.get(&uncopied.id).is_none_or(|at| now >= *at);
         if uncopied.has_unmeasured_lag && has_settled {
-            for broker in isr_of(uncopied.id, topology) {
+            for broker in isr_of(uncopied.id, metadata) {
                 sample.entry(broker).or_default().insert(uncopied.id);
             }
         }
@@ -113,12 +113,12 @@ pub(super) fn add_unmeasured_lags(
 
 /// Returns whether the high watermark can move. With too few replicas in sync, it stands still
 /// although all of them copy (KIP-966). An unknown minimum counts as met.
-fn may_move(uncopied: &UncopiedRecords, topology: &Topology) -> bool {
-    let Some(partition) = topology.partitions.get(&uncopied.id) else {
+fn may_move(uncopied: &UncopiedRecords, metadata: &ClusterMetadata) -> bool {
+    let Some(partition) = metadata.partitions.get(&uncopied.id) else {
         return false;
     };
 
-    let min_isr = partition.min_isr(topology.topics.get(&uncopied.id.topic));
+    let min_isr = partition.min_isr(metadata.topics.get(&uncopied.id.topic));
     partition.leader == Some(uncopied.leader)
         && min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr)
 }
@@ -134,8 +134,8 @@ fn is_recent(
     now >= since && now.since(since) < SAMPLED_FOR
 }
 
-fn isr_of(id: PartitionId, topology: &Topology) -> impl Iterator<Item = BrokerId> {
-    topology
+fn isr_of(id: PartitionId, metadata: &ClusterMetadata) -> impl Iterator<Item = BrokerId> {
+    metadata
         .partitions
         .get(&id)
         .into_iter()
@@ -182,5 +182,5 @@ fn busiest(
 }
 
 fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {
-    readings.topology()?.partitions.get(id)?.leader
+    readings.metadata()?.partitions.get(id)?.leader
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::copying::TightThrottle;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 use crate::render::formatting::{TopicNames, count_text, full_sentence, join_and};
 use crate::render::sentences;
@@ -36,14 +36,17 @@ pub struct AffectedPartitions {
 }
 
 /// Says what clients notice, if they notice anything.
-pub(super) fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String> {
+pub(super) fn effect(
+    partitions: &AffectedPartitions,
+    metadata: &ClusterMetadata,
+) -> Option<String> {
     let verb =
         |set: &PartitionSet, one: &'static str, several| if set.len() == 1 { one } else { several };
     if !partitions.offline.is_empty() {
         let set = &partitions.offline;
         return Some(format!(
             "{} {} no leader",
-            few_or_count(set, topology),
+            few_or_count(set, metadata),
             verb(set, "has", "have")
         ));
     }
@@ -59,7 +62,7 @@ pub(super) fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Op
     let refusing = (!set.is_empty()).then(|| {
         format!(
             "{} {} acks=all writes",
-            few_or_count(set, topology),
+            few_or_count(set, metadata),
             verb(set, "refuses", "refuse")
         )
     });
@@ -71,11 +74,11 @@ pub(super) fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Op
 }
 
 /// Names the partitions if there are only a few.
-pub(super) fn few_or_count(partitions: &PartitionSet, topology: &Topology) -> String {
+pub(super) fn few_or_count(partitions: &PartitionSet, metadata: &ClusterMetadata) -> String {
     if partitions.len() > NAMED_PARTITIONS_MAX {
         return count_text(partitions.len(), "partition");
     }
-    let names = names_of(partitions, topology);
+    let names = names_of(partitions, metadata);
     join_and(
         partitions
             .iter()
@@ -83,11 +86,11 @@ pub(super) fn few_or_count(partitions: &PartitionSet, topology: &Topology) -> St
     )
 }
 
-pub(super) fn names_of(partitions: &PartitionSet, topology: &Topology) -> TopicNames {
+pub(super) fn names_of(partitions: &PartitionSet, metadata: &ClusterMetadata) -> TopicNames {
     let topics: BTreeSet<_> = partitions.iter().map(|partition| partition.topic).collect();
     let named = topics
         .iter()
-        .filter_map(|id| Some((*id, topology.topics.get(id)?.name.clone())));
+        .filter_map(|id| Some((*id, metadata.topics.get(id)?.name.clone())));
     TopicNames::from_map(&named.collect::<BTreeMap<_, _>>())
 }
 

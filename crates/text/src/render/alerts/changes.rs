@@ -10,8 +10,8 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::change::restart::RestartStop;
 use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::review::Review;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, ThrottledCopies};
-use tanist_model::kafka::topology::Topology;
 
 use super::AlertText;
 use super::affected::few_or_count;
@@ -168,9 +168,9 @@ pub fn stopped_restart(why: &RestartStop) -> AlertText {
 }
 
 /// Describes copies that a throttle delays too much.
-pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
+pub fn slow_copies(copies: &ThrottledCopies, metadata: &ClusterMetadata) -> AlertText {
     const DAY: u64 = 86_400;
-    let partitions = few_or_count(&copies.partitions, topology);
+    let partitions = few_or_count(&copies.partitions, metadata);
     let takes = match copies.takes.map(|takes| takes.as_secs() / DAY) {
         None => "will never end".to_owned(),
         Some(days) if days < 2 * 365 => format!("will take {days} days"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::LogDirState;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 use super::affected::{effect, names_of};
 use super::{AffectedPartitions, AlertText, FailedBroker};
@@ -65,7 +65,7 @@ pub fn log_dirs_failed(
     dirs: &[LogDirState],
     offline_replicas: &PartitionSet,
     affected: &AffectedPartitions,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> AlertText {
     let mut paths: Vec<_> = dirs
         .iter()
@@ -80,7 +80,7 @@ pub fn log_dirs_failed(
             join_and(several)
         ),
     };
-    let title = match effect(affected, topology) {
+    let title = match effect(affected, metadata) {
         Some(effect) => format!("{effect}: {cause}"),
         None => cause,
     };
@@ -90,7 +90,7 @@ pub fn log_dirs_failed(
         details.push(text!(
             "Kafka has taken {} of {broker} offline: {}.",
             count_text(offline_replicas.len(), "replica"),
-            names_of(offline_replicas, topology).partitions(offline_replicas)
+            names_of(offline_replicas, metadata).partitions(offline_replicas)
         ));
     }
     details.push(text!(
@@ -98,7 +98,7 @@ pub fn log_dirs_failed(
          again only after a restart. See first what a restart would stop: {}",
         actions::restart_check(broker)
     ));
-    details.extend(lost_disk_advice(broker, offline_replicas, topology));
+    details.extend(lost_disk_advice(broker, offline_replicas, metadata));
 
     AlertText::new(title, details)
 }
@@ -107,11 +107,11 @@ pub fn log_dirs_failed(
 fn lost_disk_advice(
     broker: BrokerId,
     offline_replicas: &PartitionSet,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Vec<Text> {
     let (only_copies, recoverable): (Vec<_>, Vec<_>) = offline_replicas
         .iter()
-        .filter_map(|id| Some((id, topology.partitions.get(&id)?)))
+        .filter_map(|id| Some((id, metadata.partitions.get(&id)?)))
         .filter(|(_, partition)| partition.leader.is_none())
         .partition(|(_, partition)| partition.replicas.len() == 1);
 
@@ -127,7 +127,7 @@ fn lost_disk_advice(
         let partitions: PartitionSet = only_copies.iter().map(|(id, _)| *id).collect();
         advice.push(text!(
             "No other broker has a copy of {}. If you replace the disk, these records are lost.",
-            names_of(&partitions, topology).partitions(&partitions)
+            names_of(&partitions, metadata).partitions(&partitions)
         ));
     }
     if advice.is_empty() {

@@ -16,7 +16,7 @@ use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::HoldReason;
 use tanist_model::failover::ruling::Objection;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 use super::affected::{
     AffectedPartitions, effect, few_or_count, is_throttle_too_low, names_of, partition_details,
@@ -54,7 +54,7 @@ pub struct Outage<'a> {
 
     /// Why nodes cannot judge a broker.
     pub errors: BTreeSet<ProbeError>,
-    pub topology: &'a Topology,
+    pub metadata: &'a ClusterMetadata,
 }
 
 /// What the drain of a broker that stays dead would copy.
@@ -178,7 +178,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         Response::FailedOver { writes, .. } => !matches!(writes, WriteStop::Ongoing(_)),
         _ => false,
     });
-    let effect = effect(&outage.partitions, outage.topology);
+    let effect = effect(&outage.partitions, outage.metadata);
     let hung = down
         .iter()
         .filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
@@ -189,13 +189,13 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     if !outage.throttled.is_empty() {
         details.push(text!(
             "The failover of {} waits for a replication throttle.",
-            few_or_count(&outage.throttled, outage.topology)
+            few_or_count(&outage.throttled, outage.metadata)
         ));
     }
     details.extend(throttle_text(&outage.partitions));
     details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
-        details.extend(failback_and_loss(failed, outage.topology));
+        details.extend(failback_and_loss(failed, outage.metadata));
     }
 
     let cause = cause_or_recovery(outage, &down, effect.is_some());
@@ -210,7 +210,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             let them = if down.len() == 1 { "it" } else { "them" };
             format!(
                 "{cause}, and the reassignment of {} waits for {them}",
-                few_or_count(stuck, outage.topology)
+                few_or_count(stuck, outage.metadata)
             )
         }
         None if has_failed_over && !down.is_empty() => {
@@ -260,7 +260,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
 }
 
 /// Says what becomes of the failback of a broker, and what its failover has deleted.
-fn failback_and_loss(failed: &FailedBroker, topology: &Topology) -> Vec<Text> {
+fn failback_and_loss(failed: &FailedBroker, metadata: &ClusterMetadata) -> Vec<Text> {
     let mut details = Vec::new();
     match failed.failback {
         Failback::Waits => {}
@@ -277,7 +277,7 @@ fn failback_and_loss(failed: &FailedBroker, topology: &Topology) -> Vec<Text> {
         _ => None,
     };
     if let Some(loss) = deleted {
-        let names = names_of(&loss.partitions, topology);
+        let names = names_of(&loss.partitions, metadata);
         details.push(text!(
             "{}. Records with acks=1 among them are lost; those with acks=all were not \
                  acknowledged.",
@@ -316,8 +316,8 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
     if let [failed] = replaced.as_slice()
         && let Some(takeovers) = failed.takeovers
     {
-        let names = names_of(&takeovers.partitions(), outage.topology).brief();
-        if takeovers.are_current(outage.topology) {
+        let names = names_of(&takeovers.partitions(), outage.metadata).brief();
+        if takeovers.are_current(outage.metadata) {
             who = takeover_sentences(takeovers, failed.broker, &names).join(" ");
         }
         acks_one = acks_one_text(&takeovers.loss, failed.broker, &names);
@@ -406,7 +406,7 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
         ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker))
             .title
             .plain(),
-        (down, _) => cause(down, outage.topology.brokers.len()),
+        (down, _) => cause(down, outage.metadata.brokers.len()),
     }
 }
 
@@ -544,7 +544,7 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
         if is_old_news {
             continue;
         }
-        let Some(sentence) = response(failed, outage.topology) else {
+        let Some(sentence) = response(failed, outage.metadata) else {
             continue;
         };
 
@@ -588,7 +588,7 @@ fn deadline_text(brokers: &[FailedBroker]) -> Option<Text> {
     ))
 }
 
-fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
+fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
     Some(match &failed.response {
         Response::None => return None,
         Response::WillFailBack { .. } if failed.failback == Failback::Runs => return None,
@@ -629,7 +629,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             )
         }
         Response::DoesNotAct(why) => {
-            let why_text = inaction_text(why, topology);
+            let why_text = inaction_text(why, metadata);
             match why {
                 Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => as_sentence(&why_text),
                 _ if why.blocking_followers().is_some() => text!(
@@ -662,7 +662,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             ..
         } => text!(
             "Tanist does not return its leadership yet: {}.",
-            inaction_text(why, topology)
+            inaction_text(why, metadata)
         ),
         Response::WillFailBack { stable_time, .. } => text!(
             "Its failback is due once it has been healthy for {}. To skip that wait: {}",
@@ -672,14 +672,14 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
     })
 }
 
-fn inaction_text(why: &Inaction, topology: &Topology) -> Text {
+fn inaction_text(why: &Inaction, metadata: &ClusterMetadata) -> Text {
     let names = match why {
         Inaction::NoPlan(
             NoPlan::NoEligibleReplica(set)
             | NoPlan::ElectionPostponed(_, set)
             | NoPlan::NotReadyToRestore(_, set)
             | NoPlan::ReplicaUnregistered(_, set),
-        ) => names_of(set, topology),
+        ) => names_of(set, metadata),
         _ => TopicNames::default(),
     };
     sentences::inaction(why, &names)
@@ -781,8 +781,8 @@ fn lower_min_isr_text(down: &[&FailedBroker], outage: &Outage<'_>) -> Option<Tex
 
     let mut replica_counts = BTreeMap::new();
     for id in affected.under_min_isr.iter() {
-        let partition = outage.topology.partitions.get(&id)?;
-        let topic = outage.topology.topics.get(&id.topic)?;
+        let partition = outage.metadata.partitions.get(&id)?;
+        let topic = outage.metadata.topics.get(&id.topic)?;
         let are_others_in_sync = partition
             .replicas
             .iter()
@@ -926,7 +926,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     if !stuck.is_empty() {
         steps.push(text!(
             "Until then, the reassignment of {} cannot finish. To use another broker instead: {}",
-            few_or_count(stuck, outage.topology),
+            few_or_count(stuck, outage.metadata),
             actions::reassign_by_hand()
         ));
     }

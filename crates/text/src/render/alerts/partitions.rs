@@ -9,7 +9,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::ProbeError;
 use tanist_model::kafka::lost_records::LostRecords;
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use tanist_model::operator::query::PartitionProblem;
 use tanist_model::settings::changeable::FAST_FAILOVER;
 use tanist_model::settings::mode::Mode;
@@ -55,12 +55,12 @@ pub fn cluster(
     partitions: &AffectedPartitions,
     stuck: &StuckFollowers,
     error: Option<ProbeError>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> AlertText {
-    let effect = effect(partitions, topology);
+    let effect = effect(partitions, metadata);
     // A broker can run without its copy, for example if a log directory has failed.
     let mut running = partitions.last_copies.clone();
-    running.retain(|broker| error.is_none() && topology.is_active(*broker));
+    running.retain(|broker| error.is_none() && metadata.is_active(*broker));
     let mut details = partition_details(partitions, &running);
     details.extend(throttle_text(partitions));
     details.extend(start_also_needed(partitions));
@@ -157,7 +157,7 @@ pub fn no_copy_to_spare(
     topics: &TopicCounts,
     out_of_sync: &BTreeSet<BrokerId>,
     by_setting: &TopicCounts,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> AlertText {
     let mut details =
         vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
@@ -182,7 +182,7 @@ pub fn no_copy_to_spare(
     let subject = if is_many {
         risks::partitions(topics)
     } else {
-        few_or_count(partitions, topology)
+        few_or_count(partitions, metadata)
     };
     AlertText::new(
         format!("{subject} {} no copy to spare", risks::have(topics)),
@@ -197,18 +197,18 @@ pub fn lost_replicas(
     partitions: &PartitionSet,
     last: &PartitionSet,
     requests: impl Iterator<Item = ChangeRequest>,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> AlertText {
     let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
     let title = match last.is_empty() {
         true => format!(
             "{} {} lost replicas",
-            few_or_count(partitions, topology),
+            few_or_count(partitions, metadata),
             has(partitions)
         ),
         false => format!(
             "{} {} only one replica left",
-            few_or_count(last, topology),
+            few_or_count(last, metadata),
             has(last)
         ),
     };
@@ -243,7 +243,7 @@ pub struct ReplicaLoss<'a> {
 }
 
 /// Says that partitions have lost their replica on a broker, and warns if only one is left.
-pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
+pub fn replica_loss(loss: &ReplicaLoss<'_>, metadata: &ClusterMetadata) -> AlertText {
     let ReplicaLoss {
         broker,
         partitions,
@@ -286,7 +286,7 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
     AlertText::new(
         format!(
             "{broker} has lost its replica of {}",
-            few_or_count(partitions, topology)
+            few_or_count(partitions, metadata)
         ),
         details,
     )
@@ -294,7 +294,10 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
 }
 
 /// Describes partitions whose leader lacks acknowledged records.
-pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topology) -> AlertText {
+pub fn lost_records(
+    lost: &BTreeMap<PartitionId, LostRecords>,
+    metadata: &ClusterMetadata,
+) -> AlertText {
     let records = lost
         .values()
         .fold(0_u64, |sum, loss| sum.saturating_add(loss.records));
@@ -302,11 +305,11 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
     let verb = if partitions.len() == 1 { "has" } else { "have" };
     let title = format!(
         "{} {verb} lost at least {} that Kafka had acknowledged",
-        few_or_count(&partitions, topology),
+        few_or_count(&partitions, metadata),
         count_text(records, "record")
     );
 
-    let mut details = losses_by_partition(lost, &names_of(&partitions, topology));
+    let mut details = losses_by_partition(lost, &names_of(&partitions, metadata));
     let returned_empty: BTreeSet<BrokerId> = lost
         .values()
         .filter(|loss| loss.old_leader == loss.new_leader)
@@ -332,7 +335,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
             join_and(&new)
         ));
         let mut stopped = old;
-        stopped.retain(|broker| !topology.is_active(*broker));
+        stopped.retain(|broker| !metadata.is_active(*broker));
         details.extend(sentences::save_logs_first(&stopped));
     }
 

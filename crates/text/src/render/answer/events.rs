@@ -6,7 +6,7 @@ use tanist_model::answer::event::{
     ClusterChange, ClusterEvent, EventsView, PastPartitionView, PastState, RangesByTopic,
 };
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::{BrokerState, PartitionRange};
+use tanist_model::kafka::metadata::{BrokerState, PartitionRange};
 
 use crate::render::Style;
 use crate::render::formatting::{

@@ -7,7 +7,7 @@ use tanist_model::answer::replication::{
     BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionView,
     PartitionsView, ReplicaView,
 };
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::query::PartitionProblem;
 
 use crate::render::Style;

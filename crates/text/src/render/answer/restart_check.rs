@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::kafka::topology::NamedPartitions;
+use tanist_model::kafka::metadata::NamedPartitions;
 
 use super::impact::impact_without_time;
 use super::replication::lag_text;

@@ -210,7 +210,7 @@ fn summary(view: &StatusView) -> String {
 
 /// Returns whether this node knows which brokers lead now.
 pub(crate) fn has_current_metadata(view: &StatusView) -> bool {
-    !view.missing.contains(&MissingData::Topology)
+    !view.missing.contains(&MissingData::ClusterMetadata)
         && !view
             .unavailable_probes
             .iter()
@@ -913,7 +913,7 @@ fn details(view: &StatusView) -> String {
 fn missing(view: &StatusView) -> Vec<String> {
     let one = |missing: &MissingData| match missing {
         MissingData::Report(node) => format!("the report of {node}"),
-        MissingData::Topology => "the cluster metadata".to_owned(),
+        MissingData::ClusterMetadata => "the cluster metadata".to_owned(),
         MissingData::LogEnds(broker) => format!("the log end offsets of {broker}"),
         MissingData::Probe(probe, why) => {
             format!("{} ({})", probe_subject(*probe), probe_error_name(*why))
@@ -939,7 +939,7 @@ fn has_failed_probe(data: &MissingData, view: &StatusView) -> bool {
         matches!(
             (data, other),
             (
-                MissingData::Topology,
+                MissingData::ClusterMetadata,
                 MissingData::Probe(ProbeKind::Metadata, _)
             ) | (
                 MissingData::Controller,

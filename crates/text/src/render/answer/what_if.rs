@@ -14,8 +14,8 @@ use tanist_model::answer::risk::{FailureForecast, Risk};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
+use tanist_model::kafka::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
-use tanist_model::kafka::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
 

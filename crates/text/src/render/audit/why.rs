@@ -14,7 +14,7 @@ use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{BrokerId, IncidentId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::question::{Detail, Negated, WhyQuestion};
 
 use super::history::unknown_period;
@@ -87,12 +87,13 @@ impl ExplanationDraft {
 
 /// Answers a question from records that are sorted by their index.
 ///
-/// `topology` is the latest metadata. `session_timeout` is Kafka's `broker.session.timeout.ms`.
+/// `metadata` is the latest that Tanist has read. `session_timeout` is Kafka's
+/// `broker.session.timeout.ms`.
 pub fn why(
     question: &WhyQuestion,
     records: &[(RecordIndex, Record)],
     read: ReadFrom,
-    topology: Option<&Topology>,
+    metadata: Option<&ClusterMetadata>,
     session_timeout: Duration,
 ) -> Explanation {
     let moment = question
@@ -127,7 +128,7 @@ pub fn why(
         }
         (_, Some(at)) => at_time::explain(at, records, read, &mut reply),
         (_, None) => {
-            let present = topology.map_or(PresentLeaders::Unknown, PresentLeaders::InTopology);
+            let present = metadata.map_or(PresentLeaders::Unknown, PresentLeaders::InMetadata);
             explain_subject(question, records, present, &mut reply);
         }
     }
@@ -190,7 +191,7 @@ fn last_incident_of(topic: &str, records: &[(RecordIndex, Record)]) -> Option<In
             return None;
         };
 
-        let mut topics = decision.snapshot.topology.topics.iter();
+        let mut topics = decision.snapshot.metadata.topics.iter();
         let (id, _) = topics.find(|(_, known)| known.name == topic)?;
         let mut partitions = decision.plan.as_ref()?.partitions_in_undo();
         partitions

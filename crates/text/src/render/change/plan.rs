@@ -11,7 +11,7 @@ use tanist_model::basics::ids::ChangeId;
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 use super::recovery::{NO_UNDO, recovery_lines};
 use super::requests::request_text;
@@ -32,7 +32,7 @@ pub(crate) use warnings::{LOWER_LOCAL_RETENTION, safety};
 pub(crate) fn plan_text(
     plan: &ChangePlan,
     id: Option<ChangeId>,
-    names: &Topology,
+    names: &ClusterMetadata,
     style: Style,
 ) -> Text {
     let lines = plan_lines(plan, undo_text(plan, Some(undo_action(plan, id))), names);
@@ -47,7 +47,7 @@ pub(crate) fn plan_text(
 pub(crate) fn difference(
     old: &ChangePlan,
     new: &ChangePlan,
-    names: &Topology,
+    names: &ClusterMetadata,
     style: Style,
 ) -> Text {
     let is_recovery = new.request.is_recovery();
@@ -75,9 +75,9 @@ pub(crate) fn difference(
 /// Returns what a change does and costs, each line with its label. Leaves out the command that
 /// undoes it.
 pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
-    let names = Topology {
+    let names = ClusterMetadata {
         topics: view.topics.clone(),
-        ..Topology::default()
+        ..ClusterMetadata::default()
     };
     let mut lines = plan_lines(&view.plan, undo_text(&view.plan, None), &names);
     lines.extend(super::status::overlap_text(view).map(|line| ("note", line)));
@@ -100,7 +100,7 @@ pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
 pub(crate) fn plan_lines(
     plan: &ChangePlan,
     undo: Option<Text>,
-    names: &Topology,
+    names: &ClusterMetadata,
 ) -> Vec<(&'static str, Text)> {
     if plan.request.is_recovery() {
         let mut lines = recovery_lines(plan, names);
@@ -186,7 +186,7 @@ mod tests {
     };
     use tanist_model::change::request::{BalanceGoal, PartitionCount};
     use tanist_model::fixture::ORDERS;
-    use tanist_model::kafka::topology::Topic;
+    use tanist_model::kafka::metadata::Topic;
 
     fn topic() -> TopicName {
         "orders".parse().unwrap()
@@ -201,9 +201,9 @@ mod tests {
         plan_text(
             plan,
             id,
-            &Topology {
+            &ClusterMetadata {
                 topics: [(ORDERS, topic)].into(),
-                ..Topology::default()
+                ..ClusterMetadata::default()
             },
             Style::plain(100),
         )

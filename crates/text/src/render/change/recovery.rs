@@ -17,7 +17,9 @@ use tanist_model::change::recovery::{
     SurvivingCopy, Unrecovered,
 };
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::topology::{NamedPartitions, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use tanist_model::kafka::metadata::{
+    ClusterMetadata, NamedPartitions, OFFSETS_TOPIC, TRANSACTIONS_TOPIC,
+};
 use tanist_model::operator::query::PartitionProblem;
 
 /// A plan shows the copies of this many partitions. More would push the loss off the screen.
@@ -27,8 +29,11 @@ pub(crate) const NO_UNDO: &str = "Not possible: all other replicas delete the re
     leader lacks, also those that return later.";
 
 /// Returns what a recovery loses and does, each line with its label.
-pub(crate) fn recovery_lines(plan: &ChangePlan, topology: &Topology) -> Vec<(&'static str, Text)> {
-    let names = TopicNames::from_topology(topology);
+pub(crate) fn recovery_lines(
+    plan: &ChangePlan,
+    metadata: &ClusterMetadata,
+) -> Vec<(&'static str, Text)> {
+    let names = TopicNames::from_metadata(metadata);
     let mut all: Vec<&PartitionRecovery> = plan.recoveries().collect();
     all.sort_by_key(|recovery| (Reverse(severity(recovery.best.loss)), recovery.partition));
 
@@ -44,11 +49,11 @@ pub(crate) fn recovery_lines(plan: &ChangePlan, topology: &Topology) -> Vec<(&'s
         ("omits", omitted),
         ("first", vec![start_first(&all)]),
         ("does", election_lines(&all, &names)),
-        ("then", result_lines(&all, topology, &names)),
+        ("then", result_lines(&all, metadata, &names)),
         ("copies", copy_lines(&all, &names)),
         ("missing", missing_lines(&all, &names)),
         ("warning", Vec::from_iter(next_replica_warning(&all))),
-        ("warning", transaction_lines(&all, topology, &names)),
+        ("warning", transaction_lines(&all, metadata, &names)),
         ("warning", internal_topic_lines(&all, &names)),
     ];
 
@@ -203,7 +208,11 @@ fn election_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
 }
 
 /// Says what clients can do after the election.
-fn result_lines(all: &[&PartitionRecovery], topology: &Topology, names: &TopicNames) -> Vec<Text> {
+fn result_lines(
+    all: &[&PartitionRecovery],
+    metadata: &ClusterMetadata,
+    names: &TopicNames,
+) -> Vec<Text> {
     let mut lines = Vec::new();
     for (has_enough, result) in [
         (
@@ -222,7 +231,7 @@ fn result_lines(all: &[&PartitionRecovery], topology: &Topology, names: &TopicNa
         ),
     ] {
         if let Some(partitions) = partitions_where(all, names, |recovery| {
-            has_enough_copies(recovery, topology) == has_enough
+            has_enough_copies(recovery, metadata) == has_enough
         }) {
             lines.push(text!(
                 "Clients can read {partitions}. Writes with acks=all {result}"
@@ -234,8 +243,8 @@ fn result_lines(all: &[&PartitionRecovery], topology: &Topology, names: &TopicNa
 
 /// Returns whether the surviving copies reach `min.insync.replicas`, or `None` if that setting is
 /// unknown. Kafka never asks for more replicas than a partition has.
-fn has_enough_copies(recovery: &PartitionRecovery, topology: &Topology) -> Option<bool> {
-    let min_isr = topology.topics.get(&recovery.partition.topic)?.min_isr?;
+fn has_enough_copies(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> Option<bool> {
+    let min_isr = metadata.topics.get(&recovery.partition.topic)?.min_isr?;
     let needed = usize::from(min_isr).min(recovery.new_order().len());
     Some(recovery.copies().count() >= needed)
 }
@@ -371,7 +380,7 @@ fn first_open_transaction(recovery: &PartitionRecovery) -> Option<Offset> {
 
 fn transaction_lines(
     all: &[&PartitionRecovery],
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     names: &TopicNames,
 ) -> Vec<Text> {
     let mut lines = Vec::new();
@@ -385,7 +394,7 @@ fn transaction_lines(
         ));
         lines.extend(
             all.iter()
-                .find_map(|recovery| abort_advice(recovery, topology, names)),
+                .find_map(|recovery| abort_advice(recovery, metadata, names)),
         );
     }
 
@@ -404,11 +413,11 @@ fn transaction_lines(
 /// Says how to abort the first open transaction of a partition, if it has one.
 fn abort_advice(
     recovery: &PartitionRecovery,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
     names: &TopicNames,
 ) -> Option<Text> {
     let offset = first_open_transaction(recovery)?;
-    let topic = topology.topics.get(&recovery.partition.topic)?;
+    let topic = metadata.topics.get(&recovery.partition.topic)?;
     let tool = "kafka-transactions.sh --bootstrap-server KAFKA:9092";
     let partition = format!(
         "--topic {} --partition {}",
@@ -564,7 +573,7 @@ mod tests {
     use tanist_model::change::recovery::ElectableCopy;
     use tanist_model::change::refusal::ChangeRefusal;
     use tanist_model::fixture::ORDERS;
-    use tanist_model::kafka::topology::Topic;
+    use tanist_model::kafka::metadata::Topic;
 
     const RECOVER_ALL: ChangeRequest = ChangeRequest::Recover {
         scope: RecoveryScope::All,
@@ -612,9 +621,9 @@ mod tests {
             internal: false,
             min_isr: Some(2),
         };
-        let names = Topology {
+        let names = ClusterMetadata {
             topics: [(ORDERS, topic)].into(),
-            ..Topology::default()
+            ..ClusterMetadata::default()
         };
         plan_text(&plan, None, &names, Style::plain(100)).plain()
     }

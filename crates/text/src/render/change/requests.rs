@@ -10,7 +10,7 @@ use crate::render::formatting::{
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::settings::people::PersonSetting;
 
 /// Returns the request as a full sentence.
@@ -26,10 +26,10 @@ pub fn request_text(request: &ChangeRequest) -> String {
 }
 
 /// Returns what a request does in a few words, such as "6 to 18 partitions".
-pub fn request_effect(request: &ChangeRequest, topology: &Topology) -> String {
+pub fn request_effect(request: &ChangeRequest, metadata: &ClusterMetadata) -> String {
     let effect = match request {
-        ChangeRequest::Partitions { topic, count } => partitions_effect(topic, *count, topology),
-        ChangeRequest::Replicas { topic, count, .. } => replicas_effect(topic, *count, topology),
+        ChangeRequest::Partitions { topic, count } => partitions_effect(topic, *count, metadata),
+        ChangeRequest::Replicas { topic, count, .. } => replicas_effect(topic, *count, metadata),
         ChangeRequest::Drain { broker } => Some(format!("move all replicas away from {broker}")),
         _ => None,
     };
@@ -39,9 +39,9 @@ pub fn request_effect(request: &ChangeRequest, topology: &Topology) -> String {
 fn partitions_effect(
     topic: &TopicName,
     count: PartitionCount,
-    topology: &Topology,
+    metadata: &ClusterMetadata,
 ) -> Option<String> {
-    let now = replica_counts(topic, topology)?.len();
+    let now = replica_counts(topic, metadata)?.len();
     let total = match count {
         PartitionCount::To(total) => usize::try_from(total).ok()?,
         PartitionCount::By(added) => now.saturating_add(usize::try_from(added).ok()?),
@@ -55,8 +55,8 @@ fn partitions_effect(
 }
 
 /// Returns `None` if the partitions differ in their number of replicas.
-fn replicas_effect(topic: &TopicName, count: u16, topology: &Topology) -> Option<String> {
-    let mut counts = replica_counts(topic, topology)?;
+fn replicas_effect(topic: &TopicName, count: u16, metadata: &ClusterMetadata) -> Option<String> {
+    let mut counts = replica_counts(topic, metadata)?;
     counts.dedup();
     let wanted = count_text(usize::from(count), "replica");
 
@@ -68,13 +68,13 @@ fn replicas_effect(topic: &TopicName, count: u16, topology: &Topology) -> Option
 }
 
 /// Returns the number of replicas of each partition, or `None` for an unknown topic.
-fn replica_counts(name: &TopicName, topology: &Topology) -> Option<Vec<usize>> {
+fn replica_counts(name: &TopicName, metadata: &ClusterMetadata) -> Option<Vec<usize>> {
     let name = name.to_string();
-    let (id, _) = topology
+    let (id, _) = metadata
         .topics
         .iter()
         .find(|(_, topic)| topic.name == name)?;
-    let partitions = topology.partitions_of(*id);
+    let partitions = metadata.partitions_of(*id);
     Some(
         partitions
             .map(|(_, partition)| partition.replicas.len())

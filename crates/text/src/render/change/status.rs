@@ -9,7 +9,7 @@ use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::review::HoldReason;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::query::PartitionProblem;
 
 use super::effect::{effect_table, worse_text};
@@ -132,9 +132,9 @@ pub(crate) fn change(view: &ChangeView, style: Style) -> Text {
         lines.push("So the change would wait for a person.".into());
     }
 
-    let names = Topology {
+    let names = ClusterMetadata {
         topics: view.topics.clone(),
-        ..Topology::default()
+        ..ClusterMetadata::default()
     };
     let mut text: Text = lines.iter().map(|line| wrap(line, style)).collect();
     if let Some((_, old)) = &view.replaces {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use tanist_model::basics::ids::{BrokerId, TopicId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep};
 use tanist_model::failover::plan::Plan;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::metadata::ClusterMetadata;
 
 use crate::render::change::plan::{costs, plan_lines, safety};
 use crate::render::change::requests::request_text;
@@ -25,7 +25,7 @@ pub struct Receivers {
 }
 
 impl Receivers {
-    pub fn of(plan: &ChangePlan, topology: &Topology) -> Self {
+    pub fn of(plan: &ChangePlan, metadata: &ClusterMetadata) -> Self {
         let mut leaders = BTreeSet::new();
         let mut replicas = BTreeSet::new();
         let mut topics = BTreeSet::new();
@@ -33,7 +33,7 @@ impl Receivers {
             let new_partitions = match step {
                 ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
                     for moved in partitions {
-                        let now = topology
+                        let now = metadata
                             .partitions
                             .get(&moved.partition)
                             .and_then(|partition| partition.leader);
@@ -73,58 +73,58 @@ impl Receivers {
 
 /// Returns what people see before they approve a change, and the brokers and topics that it
 /// concerns.
-pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
+pub fn change_description(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<String> {
     let Receivers {
         leaders,
         replicas,
         topics,
-    } = Receivers::of(plan, topology);
+    } = Receivers::of(plan, metadata);
 
     // The leaders follow below, with their racks. `change_figures` has the rest.
-    let facts = plan_lines(plan, None, topology)
+    let facts = plan_lines(plan, None, metadata)
         .into_iter()
         .filter(|(label, _)| {
             plan.request.is_recovery() || !matches!(*label, "leaders" | "costs" | "safety")
         });
     let mut lines = vec![request_text(&plan.request)];
     lines.extend(facts.map(|(label, line)| format!("{label}: {}", line.plain())));
-    lines.extend(brokers_line("get leadership", &leaders, topology));
-    lines.extend(brokers_line("get new replicas", &replicas, topology));
-    lines.extend(topics_line(&topics, topology));
+    lines.extend(brokers_line("get leadership", &leaders, metadata));
+    lines.extend(brokers_line("get new replicas", &replicas, metadata));
+    lines.extend(topics_line(&topics, metadata));
     lines
 }
 
 /// Returns the names of the racks and topics that a failover or a failback concerns.
-pub fn leader_moves_description(plan: &Plan, topology: &Topology) -> Vec<String> {
+pub fn leader_moves_description(plan: &Plan, metadata: &ClusterMetadata) -> Vec<String> {
     let leaders = plan.elections().map(|moved| moved.new_leader).collect();
     let topics = plan
         .moves()
         .flat_map(|moved| moved.partitions.iter().map(|id| id.topic))
         .collect();
 
-    brokers_line("get leadership", &leaders, topology)
+    brokers_line("get leadership", &leaders, metadata)
         .into_iter()
-        .chain(topics_line(&topics, topology))
+        .chain(topics_line(&topics, metadata))
         .collect()
 }
 
 /// Returns what a change copies, and how safe partitions are afterwards. These sentences contain no
 /// names, so the model gets them with and without house rules.
-pub fn change_figures(plan: &ChangePlan, topology: Option<&Topology>) -> Vec<String> {
+pub fn change_figures(plan: &ChangePlan, metadata: Option<&ClusterMetadata>) -> Vec<String> {
     let mut lines = vec![format!("Costs: {}.", costs(plan).join("; "))];
-    if let Some(topology) = topology
-        && let Some(safety) = safety(plan, topology)
+    if let Some(metadata) = metadata
+        && let Some(safety) = safety(plan, metadata)
     {
         lines.push(format!("Afterwards, the partitions have {safety}."));
 
-        let racks: BTreeSet<_> = topology
+        let racks: BTreeSet<_> = metadata
             .brokers
             .values()
             .filter_map(|known| known.rack.as_ref())
             .collect();
         let mut cluster = format!(
             "The cluster has {}",
-            count_text(topology.brokers.len(), "broker")
+            count_text(metadata.brokers.len(), "broker")
         );
         if !racks.is_empty() {
             cluster += &format!(" in {}", count_text(racks.len(), "rack"));
@@ -140,8 +140,12 @@ pub fn change_figures(plan: &ChangePlan, topology: Option<&Topology>) -> Vec<Str
     lines
 }
 
-fn brokers_line(get: &str, brokers: &BTreeSet<BrokerId>, topology: &Topology) -> Option<String> {
-    let name = |broker: &BrokerId| match topology
+fn brokers_line(
+    get: &str,
+    brokers: &BTreeSet<BrokerId>,
+    metadata: &ClusterMetadata,
+) -> Option<String> {
+    let name = |broker: &BrokerId| match metadata
         .brokers
         .get(broker)
         .and_then(|known| known.rack.as_ref())
@@ -157,10 +161,10 @@ fn brokers_line(get: &str, brokers: &BTreeSet<BrokerId>, topology: &Topology) ->
     })
 }
 
-fn topics_line(topics: &BTreeSet<TopicId>, topology: &Topology) -> Option<String> {
+fn topics_line(topics: &BTreeSet<TopicId>, metadata: &ClusterMetadata) -> Option<String> {
     let names = topics
         .iter()
-        .filter_map(|id| topology.topics.get(id))
+        .filter_map(|id| metadata.topics.get(id))
         .take(TOPICS_MAX)
         .map(|topic| escape(&topic.name));
     let more = topics.len().saturating_sub(TOPICS_MAX);

@@ -5,7 +5,7 @@ use tanist_model::failover::broker_record::{Proof, Transition};
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 use crate::render::formatting::{count_text, duration_text, escape, join_and, join_commas};
 use crate::render::kafka::probe_errors::probe_error_name;

@@ -263,7 +263,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::NoPlan(NoPlan::NotProven) => {
             "nothing has shown yet that the broker is repaired: see the alert".into()
         }
-        Inaction::NoPlan(NoPlan::TopologyUnknown) => {
+        Inaction::NoPlan(NoPlan::MetadataUnknown) => {
             "Tanist does not have enough cluster metadata".into()
         }
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),

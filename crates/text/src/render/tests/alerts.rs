@@ -18,10 +18,12 @@ use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::fixture::{ORDERS, PLAN, b, orders};
 use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::metadata::{
+    BrokerState, ClusterMetadata, PartitionSet, Registration, Topic,
+};
 use tanist_model::kafka::throttle::ThrottledCopies;
-use tanist_model::kafka::topology::{BrokerState, PartitionSet, Registration, Topic, Topology};
 
-fn topology() -> Topology {
+fn metadata() -> ClusterMetadata {
     let registration = Registration {
         rack: None,
         state: BrokerState::Active,
@@ -32,10 +34,10 @@ fn topology() -> Topology {
         min_isr: Some(2),
     };
 
-    Topology {
+    ClusterMetadata {
         brokers: (1..=4).map(|id| (b(id), registration.clone())).collect(),
         topics: [(ORDERS, topic)].into(),
-        ..Topology::default()
+        ..ClusterMetadata::default()
     }
 }
 
@@ -77,7 +79,7 @@ fn check(
             throttled: PartitionSet::default(),
             drains: Vec::new(),
             errors: BTreeSet::new(),
-            topology: &topology(),
+            metadata: &metadata(),
         }),
         &expected,
     );
@@ -125,7 +127,7 @@ fn only_silent_brokers_leave_clients_waiting() {
             throttled: PartitionSet::default(),
             drains: Vec::new(),
             errors: BTreeSet::new(),
-            topology: &topology(),
+            metadata: &metadata(),
         });
         let warns = alert
             .details
@@ -203,7 +205,7 @@ fn refused_writes_are_explained_by_followers_that_do_not_copy() {
         leaders: [b(2)].into(),
     };
     shows(
-        &cluster(&partitions, &stuck, None, &topology()),
+        &cluster(&partitions, &stuck, None, &metadata()),
         &expect![[r#"
         orders-0 and orders-4 refuse acks=all writes: writes to b2 wait for b1 and b3
         - More replicas must copy their records before writes with acks=all work again.
@@ -304,7 +306,7 @@ fn alert_about_a_low_throttle_says_how_to_raise_it() {
     };
 
     shows(
-        &slow_copies(&copies, &topology()),
+        &slow_copies(&copies, &metadata()),
         &expect![[r#"
             copying orders-0 will take 20 years, because replication is limited to 10 bytes/s
             - Somebody has set this limit on b1 and b4.
@@ -471,7 +473,7 @@ fn alert_without_an_incident_names_the_partitions() {
         ..AffectedPartitions::default()
     };
     shows(
-        &cluster(&partitions, &StuckFollowers::default(), None, &topology()),
+        &cluster(&partitions, &StuckFollowers::default(), None, &metadata()),
         &expect![[r#"
         orders-7 refuses acks=all writes
         - More replicas must copy their records before writes with acks=all work again.
@@ -484,7 +486,7 @@ fn alert_without_an_incident_names_the_partitions() {
             &AffectedPartitions::default(),
             &StuckFollowers::default(),
             Some(ProbeError::NoAnswer),
-            &topology(),
+            &metadata(),
         ),
         &expect![[r#"
         no Kafka broker answers

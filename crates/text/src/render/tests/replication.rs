@@ -15,7 +15,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
 use tanist_model::basics::ids::{ControllerId, Rack};
 use tanist_model::fixture::{PLAN, b};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::query::PartitionProblem;
 
 const LAG: Lag = Lag {

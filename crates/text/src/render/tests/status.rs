@@ -25,7 +25,7 @@ use tanist_model::failover::outcome::OutcomeStatus;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::fixture::{PLAN, alert, b};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::settings::mode::Mode;
 
 #[test]

@@ -25,7 +25,7 @@ use crate::{Acks, LabError, LabRequests, Listener};
 use tanist_kafka_client::wire::{Connection, TopicFilter, TopicPartition, WireError};
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::change::plan::TopicToCreate;
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 use tanist_platform::clock;
 use tanist_sim::kafka::spec::Version;
 
@@ -241,7 +241,7 @@ impl BatchRun<'_> {
             .map(|address| async move {
                 let connection = admin::connect(address).await.ok()?;
                 let answer = connection
-                    .topology(TopicFilter::Named(names), CALL_TIMEOUT)
+                    .metadata(TopicFilter::Named(names), CALL_TIMEOUT)
                     .await
                     .ok()?;
                 let in_sync = answer.body.topics.iter().all(|topic| {

@@ -13,7 +13,7 @@ use crate::requests::{FetchFrom, METADATA_TOPIC_ID};
 use crate::{LabError, LabRequests};
 use tanist_kafka_client::wire::{Connection, WireError};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::metadata::BrokerState;
 
 /// The current state of the cluster, and the changes since they were last taken.
 #[derive(Debug, Default)]

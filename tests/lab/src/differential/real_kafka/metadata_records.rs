@@ -3,7 +3,7 @@
 //! A record consists of frame version, record type and record version (unsigned varints) and the
 //! record in flexible encoding. Record types without information about brokers, topics or
 //! partitions are skipped. A newer version of a needed type is refused, because a wrong guess would
-//! give a wrong topology.
+//! give wrong metadata.
 //!
 //! Source: `metadata/src/main/resources/common/metadata/*.json` of Kafka 3.7 to 4.3.
 

@@ -114,7 +114,7 @@ async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId)
     let connection = open(cluster, broker).await?;
     let wanted: Vec<String> = names.values().cloned().collect();
     let answer = connection
-        .topology(TopicFilter::Named(&wanted), ANSWER_TIMEOUT)
+        .metadata(TopicFilter::Named(&wanted), ANSWER_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
     let listed = answer

@@ -21,7 +21,7 @@ use tanist_lab::differential::{
 };
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_sim::kafka::Kafka;
 use tanist_sim::kafka::fault::Fault;
 use tanist_sim::kafka::protocol::{
@@ -704,20 +704,20 @@ impl ModelRunner {
     }
 
     fn view(&self, broker: BrokerId, answer: Result<Answer, ReadError>, reading: &mut Reading) {
-        let topology = match answer {
-            Ok(Answer::Reply(Reply::Metadata(topology))) => Ok(topology),
+        let metadata = match answer {
+            Ok(Answer::Reply(Reply::Metadata(metadata))) => Ok(metadata),
             Ok(Answer::Error(code)) => Err(ReadError::Kafka(code.to_string())),
             Ok(other) => panic!("metadata: {other:?}"),
             Err(error) => Err(error),
         };
-        let listed = topology
+        let listed = metadata
             .as_ref()
-            .map(|seen_topology| listed(seen_topology))
+            .map(|seen_metadata| listed(seen_metadata))
             .map_err(Clone::clone);
 
         reading.listed_brokers.insert(broker, listed);
         for cell in &self.cells {
-            let view = topology
+            let view = metadata
                 .as_ref()
                 .map_err(Clone::clone)
                 .and_then(|shape| view(shape, self.id(*cell)));
@@ -820,10 +820,10 @@ fn has_answer(delivery: &Delivery, call: CallId) -> bool {
     }
 }
 
-fn listed(topology: &Topology) -> BTreeSet<BrokerId> {
+fn listed(metadata: &ClusterMetadata) -> BTreeSet<BrokerId> {
     let shown =
         |state: BrokerState| matches!(state, BrokerState::Active | BrokerState::ShuttingDown);
-    topology
+    metadata
         .brokers
         .iter()
         .filter(|(_, known)| shown(known.state))
@@ -831,10 +831,10 @@ fn listed(topology: &Topology) -> BTreeSet<BrokerId> {
         .collect()
 }
 
-fn view(topology: &Topology, id: PartitionId) -> Result<ReportedPartition, ReadError> {
+fn view(metadata: &ClusterMetadata, id: PartitionId) -> Result<ReportedPartition, ReadError> {
     let unknown = || ReadError::Kafka(ResponseError::UnknownTopicOrPartition.to_string());
-    let partition = topology.partitions.get(&id).ok_or_else(unknown)?;
-    let listed = listed(topology);
+    let partition = metadata.partitions.get(&id).ok_or_else(unknown)?;
+    let listed = listed(metadata);
     Ok(ReportedPartition {
         leader: partition.leader,
         leader_epoch: partition.leader.map(|_| partition.leader_epoch.0),

@@ -79,7 +79,7 @@ pub(super) fn explain(
             .add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
     }
 
-    let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
+    let names = TopicNames::from_metadata(&newest.decision.snapshot.metadata);
     let choice = std::slice::from_ref(newest.choice);
     if question.detail == Detail::Short {
         let eligible = eligible_text(newest.choice);
@@ -125,7 +125,7 @@ pub(super) fn explain_passed_over(
         ));
     };
 
-    let names = TopicNames::from_topology(&decision.snapshot.topology);
+    let names = TopicNames::from_metadata(&decision.snapshot.metadata);
     let incident = record
         .incident
         .map(|incident_id| format!(" in {incident_id}"))
@@ -159,7 +159,7 @@ fn find_choice<'a>(
         return None;
     };
 
-    let ids = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
+    let ids = TopicNames::from_metadata(&decision.snapshot.metadata).topic_ids(&asked.topic);
     decision.plan.as_ref()?.choices.iter().find_map(|choice| {
         let wanted = ids.iter().map(|topic| PartitionId {
             topic: *topic,
@@ -254,7 +254,7 @@ fn explain_decision(
         reply.add_detail(format!("    {}", sentences::evidence(finding)));
     }
 
-    let names = TopicNames::from_topology(&one.decision.snapshot.topology);
+    let names = TopicNames::from_metadata(&one.decision.snapshot.metadata);
     if let Some(ruling) = &one.decision.ruling {
         ruling_lines(ruling, &names)
             .into_iter()

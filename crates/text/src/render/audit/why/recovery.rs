@@ -41,7 +41,7 @@ pub(super) fn find_recovery<'a>(
         let Action::Change(step) = &decision.plan.as_ref()?.steps.first()?.action else {
             return None;
         };
-        let topics = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
+        let topics = TopicNames::from_metadata(&decision.snapshot.metadata).topic_ids(&asked.topic);
         let recovery = step.recoveries().iter().find(|recovery| {
             recovery.partition.number == asked.number && topics.contains(&recovery.partition.topic)
         })?;
@@ -90,7 +90,7 @@ impl RecordedRecovery<'_> {
             "  the partition had no leader, and a person approved its recovery: {}",
             actions::records_of(change)
         ));
-        let names = TopicNames::from_topology(&self.decision.snapshot.topology);
+        let names = TopicNames::from_metadata(&self.decision.snapshot.metadata);
         for line in copy_lines(&[self.recovery], &names) {
             reply.add_line(line);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers, Remainder};
 use tanist_model::change::request::{BalanceGoal, ChangeRequest, TopicOwner};
-use tanist_model::kafka::topology::NamedPartitions;
+use tanist_model::kafka::metadata::NamedPartitions;
 use tanist_model::operator::query::PartitionProblem;
 
 use super::warnings::changed_since;

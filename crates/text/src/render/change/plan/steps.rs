@@ -10,7 +10,7 @@ use tanist_model::change::plan::{
     TopicToCreate,
 };
 use tanist_model::change::request::{BalanceGoal, ChangeRequest};
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use tanist_model::settings::broker::broker_setting;
 use tanist_model::settings::changeable::tanist_setting;
 use tanist_model::settings::people::PersonSetting;
@@ -25,8 +25,8 @@ use crate::{Text, actions, text};
 const MOVES_MAX: usize = 8;
 
 /// Returns one line for each kind of move, with its partitions.
-pub(super) fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
-    let topics = TopicNames::from_topology(names);
+pub(super) fn moves(plan: &ChangePlan, names: &ClusterMetadata) -> Vec<Text> {
+    let topics = TopicNames::from_metadata(names);
     let mut lines: Vec<Text> = Vec::new();
     if let (ChangeRequest::Return { broker }, []) = (&plan.request, plan.steps.as_slice()) {
         lines.push(text!(
@@ -220,7 +220,7 @@ fn factor_text(replicas: &[Vec<BrokerId>]) -> String {
     count_text(replicas.iter().map(Vec::len).min().unwrap_or(0), "replica")
 }
 
-fn topic_name(names: &Topology, topic: TopicId) -> String {
+fn topic_name(names: &ClusterMetadata, topic: TopicId) -> String {
     names
         .topics
         .get(&topic)
@@ -228,7 +228,11 @@ fn topic_name(names: &Topology, topic: TopicId) -> String {
 }
 
 /// Returns `None` for throttles, which the costs contain.
-fn setting_change(change: &SettingChange, plan: &ChangePlan, names: &Topology) -> Option<String> {
+fn setting_change(
+    change: &SettingChange,
+    plan: &ChangePlan,
+    names: &ClusterMetadata,
+) -> Option<String> {
     let (setting, name) = match change.owner {
         SettingOwner::Topic(topic) => (topic_setting(&change.name)?, topic_name(names, topic)),
         SettingOwner::Broker(broker) => {

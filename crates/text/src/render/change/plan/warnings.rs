@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tanist_model::basics::ids::TopicId;
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, ChangedSince};
-use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 use crate::render::change::recovery::unrecovered_lines;
 use crate::render::failover::fast_failover;
@@ -18,7 +18,7 @@ pub(crate) const LOWER_LOCAL_RETENTION: &str =
     "To free disks without losing records, lower local.retention.ms or local.retention.bytes.";
 
 /// Returns the replicas, racks and min ISR of the partitions that move.
-pub(crate) fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
+pub(crate) fn safety(plan: &ChangePlan, names: &ClusterMetadata) -> Option<String> {
     let changes = || {
         plan.steps.iter().flat_map(|step| match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
@@ -81,7 +81,7 @@ pub(crate) fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
 }
 
 #[expect(clippy::too_many_lines, reason = "one text for each warning")]
-pub(super) fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
+pub(super) fn warning_text(warning: &ChangeWarning, names: &ClusterMetadata) -> Text {
     match warning {
         ChangeWarning::KeysMoveToOtherPartitions => {
             "If the records have keys, new records of a key can go to another partition than the \
@@ -150,7 +150,7 @@ pub(super) fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
             text!(
                 "Moving does not help {}: each has more load than a broker's fair share. Use \
                  more partitions or other keys.",
-                TopicNames::from_topology(names).partitions(&set)
+                TopicNames::from_metadata(names).partitions(&set)
             )
         }
         ChangeWarning::OldValueUnknown => {

@@ -1,4 +1,4 @@
-//! The cluster's topology: registered brokers, partitions, leaders and ISRs. It says nothing about
+//! The cluster's metadata: registered brokers, partitions, leaders and ISRs. It says nothing about
 //! the brokers' health.
 
 mod merge;
@@ -26,7 +26,7 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The brokers, topics and partitions of a cluster, according to Kafka's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Topology {
+pub struct ClusterMetadata {
     pub cluster: ClusterId,
     /// The registered brokers, and all others that a list of replicas names.
     pub brokers: BTreeMap<BrokerId, Registration>,
@@ -193,7 +193,7 @@ pub struct PartitionSet(Vec<(TopicId, PartitionRange)>);
 )]
 pub struct PartitionRange(pub i32, pub i32);
 
-impl Topology {
+impl ClusterMetadata {
     /// Returns the topics that somebody may have meant by a name that does not exist. The best one
     /// comes first.
     pub fn topics_like(&self, name: &str) -> Vec<String> {
@@ -491,15 +491,15 @@ mod tests {
             (id(1), list(&[3])),
             (id(2), list(&[1, 3])),
         ];
-        let topology = Topology {
+        let metadata = ClusterMetadata {
             partitions: partitions.into_iter().collect(),
-            ..Topology::default()
+            ..ClusterMetadata::default()
         };
 
         let hosted = |only: &[PartitionId]| {
             format!(
                 "{:?}",
-                topology.partitions_by_broker(&only.iter().copied().collect())
+                metadata.partitions_by_broker(&only.iter().copied().collect())
             )
         };
         let all = BTreeMap::from([

@@ -1,20 +1,20 @@
-//! Converts the answers of brokers into the topology of `tanist_model`.
+//! Converts the answers of brokers into the metadata of `tanist_model`.
 
 use std::collections::BTreeMap;
 
 use super::wire::{ClusterView, PartitionView, TopicView};
 use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 
-/// The answers do not say which partitions are being reassigned. Without `cluster`, the topology
+/// The answers do not say which partitions are being reassigned. Without `cluster`, the metadata
 /// has no brokers.
-pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> Topology {
-    let mut topology = Topology::default();
+pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> ClusterMetadata {
+    let mut metadata = ClusterMetadata::default();
     let mut partitions =
         Vec::with_capacity(topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in topics.into_iter().filter(|topic| topic.error.is_none()) {
         let id = TopicId(*topic.id.as_bytes());
-        topology.topics.insert(
+        metadata.topics.insert(
             id,
             Topic {
                 name: topic.name,
@@ -34,15 +34,15 @@ pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) ->
         }
     }
     // A map that is built at once has full nodes, and needs half the memory.
-    topology.partitions = partitions.into_iter().collect();
+    metadata.partitions = partitions.into_iter().collect();
 
     if let Some(cluster) = cluster {
-        topology.cluster = ClusterId(cluster.cluster_id.clone());
-        topology.brokers = registrations(cluster);
-        topology.add_unlisted_brokers(cluster.includes_fenced);
+        metadata.cluster = ClusterId(cluster.cluster_id.clone());
+        metadata.brokers = registrations(cluster);
+        metadata.add_unlisted_brokers(cluster.includes_fenced);
     }
 
-    topology
+    metadata
 }
 
 fn to_partition(view: PartitionView) -> Partition {
@@ -117,8 +117,8 @@ mod tests {
             error: None,
             partitions: vec![partition],
         };
-        let topology = to_model(Some(&cluster), vec![topic]);
-        topology
+        let metadata = to_model(Some(&cluster), vec![topic]);
+        metadata
             .brokers
             .iter()
             .map(|(id, registration)| (id.0, registration.state))

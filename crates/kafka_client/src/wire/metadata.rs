@@ -29,7 +29,7 @@ pub enum TopicFilter<'a> {
 
 /// The cluster as one broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Topology {
+pub struct MetadataView {
     pub cluster_id: Option<String>,
     pub brokers: Vec<BrokerNode>,
     pub topics: Vec<TopicView>,
@@ -77,22 +77,22 @@ pub struct PartitionView {
 
 impl Connection {
     /// Sends `Metadata`. A long list of names takes several requests, which share the time limit.
-    pub async fn topology(
+    pub async fn metadata(
         &self,
         topics: TopicFilter<'_>,
         within: Duration,
-    ) -> Result<Answer<Topology>, WireError> {
+    ) -> Result<Answer<MetadataView>, WireError> {
         match topics {
-            TopicFilter::All => self.topology_of(None, within).await,
-            TopicFilter::Brokers => self.topology_of(Some(&[]), within).await,
+            TopicFilter::All => self.metadata_of(None, within).await,
+            TopicFilter::Brokers => self.metadata_of(Some(&[]), within).await,
             TopicFilter::Named(names) => {
                 let mut chunks = names.chunks(TOPICS_PER_REQUEST);
                 let mut answer = self
-                    .topology_of(Some(chunks.next().unwrap_or_default()), within)
+                    .metadata_of(Some(chunks.next().unwrap_or_default()), within)
                     .await?;
                 for chunk in chunks {
                     let remaining = within.saturating_sub(answer.asked_at.elapsed());
-                    let more = answer.add_times(self.topology_of(Some(chunk), remaining).await?);
+                    let more = answer.add_times(self.metadata_of(Some(chunk), remaining).await?);
                     answer.body.topics.extend(more.topics);
                 }
                 Ok(answer)
@@ -112,11 +112,11 @@ impl Connection {
             .await
     }
 
-    async fn topology_of(
+    async fn metadata_of(
         &self,
         names: Option<&[String]>,
         within: Duration,
-    ) -> Result<Answer<Topology>, WireError> {
+    ) -> Result<Answer<MetadataView>, WireError> {
         self.call(Api::Metadata, &metadata_request(names), decode, within)
             .await
     }
@@ -130,9 +130,12 @@ fn metadata_request(names: Option<&[String]>) -> MetadataRequest {
         .with_allow_auto_topic_creation(false)
 }
 
-pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Topology>, Malformed> {
-    let (throttle_ms, topology, _) = read(reader)?;
-    Ok(Decoded::of(throttle_ms, topology))
+pub(super) fn decode(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<MetadataView>, Malformed> {
+    let (throttle_ms, metadata, _) = read(reader)?;
+    Ok(Decoded::of(throttle_ms, metadata))
 }
 
 /// Returns the operations on the first topic.
@@ -144,7 +147,7 @@ fn decode_allowed(reader: &mut Reader, _version: i16) -> Result<Decoded<Allowed>
     ))
 }
 
-fn read(reader: &mut Reader) -> Result<(i32, Topology, Vec<Allowed>), Malformed> {
+fn read(reader: &mut Reader) -> Result<(i32, MetadataView, Vec<Allowed>), Malformed> {
     let throttle_ms = reader.i32()?;
     let brokers = reader.array(11, broker)?;
     let cluster_id = reader.nullable_string()?;
@@ -155,7 +158,7 @@ fn read(reader: &mut Reader) -> Result<(i32, Topology, Vec<Allowed>), Malformed>
     reader.tags()?;
     Ok((
         throttle_ms,
-        Topology {
+        MetadataView {
             cluster_id,
             brokers,
             topics,

@@ -1,4 +1,4 @@
-//! Reads the topology from two brokers at a time. `read_schedule.rs` says how much of it.
+//! Reads the metadata from two brokers at a time. `read_schedule.rs` says how much of it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, ProbeError, ProbeKind, ReadScope, TopologyReading,
+    Fact, MetadataReading, ProbeError, ProbeKind, ReadScope,
 };
-use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topology};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration};
 
 /// Before the first reading, the size of the cluster is not known.
 const ASSUMED_PAGES: u32 = 100;
@@ -25,14 +25,14 @@ struct BrokerViews {
     sources: BTreeSet<BrokerId>,
     sent_at: Timestamp,
     /// Those of brokers that lag in the metadata log come last.
-    all: Vec<Arc<Topology>>,
+    all: Vec<Arc<ClusterMetadata>>,
     /// Without those.
-    current: Vec<Arc<Topology>>,
+    current: Vec<Arc<ClusterMetadata>>,
 }
 
 impl<N: Network> Client<N> {
-    /// Reads the topology regularly.
-    pub(super) async fn watch_topology(self: Arc<Self>) {
+    /// Reads the metadata regularly.
+    pub(super) async fn watch_metadata(self: Arc<Self>) {
         for offset in 1.. {
             // If no broker answers, they may all have new addresses.
             let is_lost = !self
@@ -54,7 +54,7 @@ impl<N: Network> Client<N> {
                 }
                 _ => {
                     Arc::clone(&self)
-                        .probe_topology(brokers, self.regular_scope())
+                        .probe_metadata(brokers, self.regular_scope())
                         .await
                 }
             };
@@ -91,7 +91,7 @@ impl<N: Network> Client<N> {
         let mut brokers = self.known.candidate_brokers(0, &BTreeSet::new());
         brokers.sort_by_key(|broker| (!self.known.answers(*broker), watched.contains(broker)));
         let scope = self.schedule().watched_scope(now);
-        self.spawn(|client| client.probe_topology(brokers, scope));
+        self.spawn(|client| client.probe_metadata(brokers, scope));
     }
 
     /// Reads the topics of `failed` brokers from the first of `sources`. A failover must not wait
@@ -114,13 +114,13 @@ impl<N: Network> Client<N> {
                 && let Some(busy) = client.busy_topics_to_read_first(&watched)
             {
                 Arc::clone(&client)
-                    .probe_topology(sources.clone(), ReadScope::BusyTopics(busy))
+                    .probe_metadata(sources.clone(), ReadScope::BusyTopics(busy))
                     .await;
             }
 
             let watched = client.schedule().watched_brokers(client.network.now());
             client
-                .probe_topology(sources, ReadScope::Brokers(watched))
+                .probe_metadata(sources, ReadScope::Brokers(watched))
                 .await;
         });
     }
@@ -128,7 +128,7 @@ impl<N: Network> Client<N> {
     /// Returns the topics with traffic on these brokers. `None` if there are none, or if all their
     /// topics need no more requests.
     fn busy_topics_to_read_first(&self, brokers: &BTreeSet<BrokerId>) -> Option<BTreeSet<TopicId>> {
-        let topology = self.known.topology()?;
+        let metadata = self.known.metadata()?;
         let mut replicas = self.hosted_by(brokers);
         let all = topics_of(&replicas);
 
@@ -136,8 +136,8 @@ impl<N: Network> Client<N> {
         replicas.retain(|id| self.schedule().may_have_traffic(id, now));
         let busy = topics_of(&replicas);
 
-        let is_faster = self.sizes.pages(partition_count(&busy, &topology))
-            < self.sizes.pages(partition_count(&all, &topology));
+        let is_faster = self.sizes.pages(partition_count(&busy, &metadata))
+            < self.sizes.pages(partition_count(&all, &metadata));
         (is_faster && !busy.is_empty()).then_some(busy)
     }
 
@@ -148,9 +148,9 @@ impl<N: Network> Client<N> {
             .collect()
     }
 
-    /// Reads at least this part of the topology once, from the first of these brokers. Returns for
+    /// Reads at least this part of the metadata once, from the first of these brokers. Returns for
     /// how many partitions it has asked.
-    pub(super) async fn probe_topology(
+    pub(super) async fn probe_metadata(
         self: Arc<Self>,
         brokers: Vec<BrokerId>,
         scope: ReadScope,
@@ -158,7 +158,7 @@ impl<N: Network> Client<N> {
         self.watch_new_brokers();
 
         if let Some((topics, partitions)) = self.topics_to_name(&scope) {
-            let request = Request::TopologyOf(topics.clone());
+            let request = Request::ClusterMetadataOf(topics.clone());
             let Some(views) = self.ask_two(brokers.clone(), request, partitions).await else {
                 return partitions;
             };
@@ -168,7 +168,10 @@ impl<N: Network> Client<N> {
         }
 
         let partitions = self.known.partition_count();
-        if let Some(views) = self.ask_two(brokers, Request::Topology, partitions).await {
+        if let Some(views) = self
+            .ask_two(brokers, Request::ClusterMetadata, partitions)
+            .await
+        {
             self.report_views(views, ReadScope::Cluster, None).await;
         }
         self.known.partition_count()
@@ -183,9 +186,9 @@ impl<N: Network> Client<N> {
             ReadScope::BusyTopics(topics) => topics.clone(),
         };
 
-        let topology = self.known.topology()?;
-        let partitions = partition_count(&topics, &topology);
-        (self.sizes.pages(partitions) < self.sizes.pages(topology.partitions.len()))
+        let metadata = self.known.metadata()?;
+        let partitions = partition_count(&topics, &metadata);
+        (self.sizes.pages(partitions) < self.sizes.pages(metadata.partitions.len()))
             .then_some((topics, partitions))
     }
 
@@ -210,7 +213,7 @@ impl<N: Network> Client<N> {
         }
 
         let timeout = self.intervals.request_timeout;
-        let first_reply_within = match self.known.topology() {
+        let first_reply_within = match self.known.metadata() {
             Some(_) => timeout * self.sizes.pages(partitions),
             None => timeout * ASSUMED_PAGES,
         };
@@ -219,7 +222,7 @@ impl<N: Network> Client<N> {
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)
-            .map(|broker| self.read_topology(broker, request.clone(), sent_at))
+            .map(|broker| self.read_metadata(broker, request.clone(), sent_at))
             .collect();
 
         let mut sources = BTreeSet::new();
@@ -264,7 +267,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Stores and reports the answers about the `named` topics, or about all. Returns `false` if
-    /// they do not fit to the rest of the known topology.
+    /// they do not fit to the rest of the known metadata.
     async fn report_views(
         self: &Arc<Self>,
         views: BrokerViews,
@@ -284,22 +287,22 @@ impl<N: Network> Client<N> {
         let merged = self
             .network
             .compute(move || client.merge_views(views, named.as_ref()));
-        let Some(topology) = merged.await else {
+        let Some(metadata) = merged.await else {
             return false;
         };
 
         self.watch_new_brokers();
         if let Some(source) = sources.first() {
-            self.probe_new_topics(*source, &topology);
+            self.probe_new_topics(*source, &metadata);
         }
 
-        let reading = TopologyReading {
-            topology,
+        let reading = MetadataReading {
+            metadata,
             sources,
             sent_at,
             scope,
         };
-        self.network.report(Fact::Topology(reading)).await;
+        self.network.report(Fact::ClusterMetadata(reading)).await;
         true
     }
 
@@ -307,9 +310,9 @@ impl<N: Network> Client<N> {
         &self,
         mut views: BrokerViews,
         named: Option<&BTreeSet<TopicId>>,
-    ) -> Option<Arc<Topology>> {
-        let known = self.known.topology();
-        let merged = Topology::merge_answers(views.all)?;
+    ) -> Option<Arc<ClusterMetadata>> {
+        let known = self.known.metadata();
+        let merged = ClusterMetadata::merge_answers(views.all)?;
 
         // A broker that lags still shows deleted topics, for as long as its disk hangs. So only the
         // others say which topics exist. If none of them has answered, the last reading does.
@@ -326,20 +329,20 @@ impl<N: Network> Client<N> {
         let read = self.complete(read);
 
         // Most readings equal the last one. The same pointer saves each reader a pass over them.
-        let topology = match &known {
+        let metadata = match &known {
             Some(known) if *known == read => Arc::clone(known),
             _ => {
                 self.schedule().note_change(self.network.now());
                 read
             }
         };
-        self.learn_topology(&topology);
-        Some(topology)
+        self.learn_metadata(&metadata);
+        Some(metadata)
     }
 
-    /// Returns how long the first topology waits for each page of the second. The guard needs both,
-    /// so a broker that is known to be slow gets time for its two requests, and for one that is
-    /// before them.
+    /// Returns how long the first broker's metadata waits for each page of the second. The guard
+    /// needs both, so a broker that is known to be slow gets time for its two requests, and for one
+    /// that is before them.
     fn second_reply_within(&self, brokers: &[BrokerId]) -> Duration {
         let slowest = brokers
             .iter()
@@ -354,8 +357,8 @@ impl<N: Network> Client<N> {
             .max(SECOND_REPLY_WITHIN)
     }
 
-    /// Asks one broker for the topology. Returns the broker with its reply.
-    async fn read_topology(
+    /// Asks one broker for the metadata. Returns the broker with its reply.
+    async fn read_metadata(
         &self,
         broker: BrokerId,
         request: Request,
@@ -366,34 +369,34 @@ impl<N: Network> Client<N> {
         self.known.count_request(broker, sent_at);
 
         let purpose = match request {
-            Request::TopologyOf(_) => Purpose::NamedTopics,
-            _ => Purpose::Topology,
+            Request::ClusterMetadataOf(_) => Purpose::NamedTopics,
+            _ => Purpose::ClusterMetadata,
         };
         (broker, self.probe(broker, purpose, request).await)
     }
 
     /// Adds `min.insync.replicas` and the reassignments, which metadata does not contain.
-    fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
-        if let Some(before) = self.known.topology()
-            && !Arc::ptr_eq(&before, &topology)
+    fn complete(&self, mut metadata: Arc<ClusterMetadata>) -> Arc<ClusterMetadata> {
+        if let Some(before) = self.known.metadata()
+            && !Arc::ptr_eq(&before, &metadata)
         {
             self.known
-                .add_reassigning(partitions_with_new_replicas(&before, &topology));
+                .add_reassigning(partitions_with_new_replicas(&before, &metadata));
         }
 
         let min_isr = self.known.min_isr();
-        let reassigning = self.known.reassigning_in(&topology, self.network.now());
+        let reassigning = self.known.reassigning_in(&metadata, self.network.now());
 
-        // If this is the known topology, a change would copy it.
-        let mut topics = topology.topics.iter();
-        let mut partitions = topology.partitions.iter();
+        // If this is the known metadata, a change would copy it.
+        let mut topics = metadata.topics.iter();
+        let mut partitions = metadata.partitions.iter();
         if topics.all(|(id, topic)| topic.min_isr == min_isr.get(id).copied())
             && partitions.all(|(id, partition)| partition.reassigning == reassigning.contains(id))
         {
-            return topology;
+            return metadata;
         }
 
-        let completed = Arc::make_mut(&mut topology);
+        let completed = Arc::make_mut(&mut metadata);
         for (id, topic) in &mut completed.topics {
             topic.min_isr = min_isr.get(id).copied();
         }
@@ -401,7 +404,7 @@ impl<N: Network> Client<N> {
             partition.reassigning = reassigning.contains(id);
         }
 
-        topology
+        metadata
     }
 }
 
@@ -409,22 +412,22 @@ fn topics_of(partitions: &[PartitionId]) -> BTreeSet<TopicId> {
     partitions.iter().map(|id| id.topic).collect()
 }
 
-fn partition_count(topics: &BTreeSet<TopicId>, topology: &Topology) -> usize {
+fn partition_count(topics: &BTreeSet<TopicId>, metadata: &ClusterMetadata) -> usize {
     topics
         .iter()
-        .flat_map(|topic| topology.partitions_of(*topic))
+        .flat_map(|topic| metadata.partitions_of(*topic))
         .count()
 }
 
-/// Returns the known topology with the partitions of a reading of the `named` topics.
+/// Returns the known metadata with the partitions of a reading of the `named` topics.
 ///
 /// Returns `None` if one of these topics is gone, or if a broker has another state. Other topics
 /// have then changed too. For example, a broker that has shut down would still seem to lead them.
 fn with_new_partitions(
-    mut known: Arc<Topology>,
+    mut known: Arc<ClusterMetadata>,
     named: &BTreeSet<TopicId>,
-    read: &Topology,
-) -> Option<Arc<Topology>> {
+    read: &ClusterMetadata,
+) -> Option<Arc<ClusterMetadata>> {
     let has_same_topics =
         read.topics.keys().eq(named) && named.iter().all(|topic| known.topics.contains_key(topic));
     if !has_same_topics || !listed_brokers(read).eq(listed_brokers(&known)) {
@@ -445,8 +448,8 @@ fn with_new_partitions(
 }
 
 /// Leaves out the brokers that only lists of replicas name.
-fn listed_brokers(topology: &Topology) -> impl Iterator<Item = (&BrokerId, &Registration)> {
-    topology.brokers.iter().filter(|(_, broker)| {
+fn listed_brokers(metadata: &ClusterMetadata) -> impl Iterator<Item = (&BrokerId, &Registration)> {
+    metadata.brokers.iter().filter(|(_, broker)| {
         !matches!(
             broker.state,
             BrokerState::Unregistered | BrokerState::Unknown
@@ -456,31 +459,34 @@ fn listed_brokers(topology: &Topology) -> impl Iterator<Item = (&BrokerId, &Regi
 
 /// Removes the topics that none of the current views has. Without such a view, all topics stay.
 fn without_deleted_topics(
-    mut topology: Arc<Topology>,
-    current_views: Vec<Arc<Topology>>,
-) -> Arc<Topology> {
+    mut metadata: Arc<ClusterMetadata>,
+    current_views: Vec<Arc<ClusterMetadata>>,
+) -> Arc<ClusterMetadata> {
     if current_views.is_empty() {
-        return topology;
+        return metadata;
     }
 
-    let mut deleted: BTreeSet<TopicId> = topology.topics.keys().copied().collect();
+    let mut deleted: BTreeSet<TopicId> = metadata.topics.keys().copied().collect();
     for view in current_views {
         deleted.retain(|id| !view.topics.contains_key(id));
     }
 
     if !deleted.is_empty() {
-        let kept = Arc::make_mut(&mut topology);
+        let kept = Arc::make_mut(&mut metadata);
         kept.topics.retain(|id, _| !deleted.contains(id));
         kept.partitions.retain(|id, _| !deleted.contains(&id.topic));
     }
 
-    topology
+    metadata
 }
 
 /// Returns the partitions with a new replica that is not in sync yet. They count as being
 /// reassigned until Kafka has listed its reassignments again. Otherwise, a failover in between
 /// would take old and new replicas for the regular ones.
-fn partitions_with_new_replicas(before: &Topology, now: &Topology) -> Vec<PartitionId> {
+fn partitions_with_new_replicas(
+    before: &ClusterMetadata,
+    now: &ClusterMetadata,
+) -> Vec<PartitionId> {
     now.partitions
         .iter()
         .filter(|(id, partition)| has_new_replica(id, partition, before))
@@ -488,7 +494,7 @@ fn partitions_with_new_replicas(before: &Topology, now: &Topology) -> Vec<Partit
         .collect()
 }
 
-fn has_new_replica(id: &PartitionId, partition: &Partition, before: &Topology) -> bool {
+fn has_new_replica(id: &PartitionId, partition: &Partition, before: &ClusterMetadata) -> bool {
     partition
         .replicas
         .iter()

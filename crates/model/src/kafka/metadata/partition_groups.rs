@@ -100,7 +100,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
 mod tests {
     use crate::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
     use crate::basics::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
-    use crate::kafka::topology::{Partition, Topology};
+    use crate::kafka::metadata::{ClusterMetadata, Partition};
 
     #[test]
     fn similar_partitions_share_one_entry() {
@@ -125,12 +125,12 @@ mod tests {
             partition(3, 1),
         ]
         .into();
-        let topology = Topology {
+        let metadata = ClusterMetadata {
             partitions,
-            ..Topology::default()
+            ..ClusterMetadata::default()
         };
 
-        let bytes = to_canonical_bytes(&topology).unwrap();
+        let bytes = to_canonical_bytes(&metadata).unwrap();
         let group = |leader: i32, epochs: &str| {
             let shared = format!(
                 "{{\"elr\":[],\"isr\":[{leader},3],\"leader\":{leader},\"reassigning\":false,\
@@ -145,6 +145,9 @@ mod tests {
         );
 
         assert!(str::from_utf8(&bytes).unwrap().contains(&groups));
-        assert_eq!(from_canonical_bytes::<Topology>(&bytes), Ok(topology));
+        assert_eq!(
+            from_canonical_bytes::<ClusterMetadata>(&bytes),
+            Ok(metadata)
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Merges what several sources know about the topology.
+//! Merges what several sources know about the metadata.
 //!
 //! Each broker answers from its own copy of the metadata log, which may be outdated. For each
 //! partition, the higher leader epoch wins. In a tie, the first source wins, but among answers to
@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{BrokerState, Partition, Registration, Topic, Topology};
+use super::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use crate::basics::ids::{BrokerId, PartitionId};
 
 /// What to do with brokers, topics and partitions that only the other source knows.
@@ -19,7 +19,7 @@ enum Additions {
     Ignore,
 }
 
-impl Topology {
+impl ClusterMetadata {
     /// Merges the answers of several brokers to the same question. Returns `None` if there are
     /// none.
     pub fn merge_answers(answers: impl IntoIterator<Item = Arc<Self>>) -> Option<Arc<Self>> {
@@ -50,7 +50,7 @@ impl Topology {
         }
     }
 
-    /// Returns this topology with later elections from an older or less complete source, and with
+    /// Returns this metadata with later elections from an older or less complete source, and with
     /// fields that are missing here.
     pub fn completed_by(self: &Arc<Self>, other: &Self) -> Arc<Self> {
         merge(self, other, Additions::Ignore)
@@ -58,7 +58,11 @@ impl Topology {
 }
 
 /// Copies `base` only if something changes.
-fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<Topology> {
+fn merge(
+    base: &Arc<ClusterMetadata>,
+    other: &ClusterMetadata,
+    additions: Additions,
+) -> Arc<ClusterMetadata> {
     let mut merged = Arc::clone(base);
     if std::ptr::eq(base.as_ref(), other) {
         return merged;
@@ -117,8 +121,8 @@ fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<To
 }
 
 fn newer_partitions(
-    base: &Topology,
-    other: &Topology,
+    base: &ClusterMetadata,
+    other: &ClusterMetadata,
     additions: Additions,
 ) -> Vec<(PartitionId, Partition)> {
     // Both maps are sorted, so one pass over each is enough. That is several times faster than
@@ -153,9 +157,9 @@ mod tests {
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
-    /// Returns a topology with one topic, whose partitions have these numbers, leaders and leader
+    /// Returns metadata with one topic, whose partitions have these numbers, leaders and leader
     /// epochs.
-    fn topology(partitions: &[(i32, i32, i32)]) -> Topology {
+    fn metadata(partitions: &[(i32, i32, i32)]) -> ClusterMetadata {
         let partition = |leader, epoch| Partition {
             leader: Some(BrokerId(leader)),
             leader_epoch: LeaderEpoch(epoch),
@@ -164,9 +168,9 @@ mod tests {
             elr: [].into(),
             reassigning: false,
         };
-        let mut topology = Topology::default();
+        let mut metadata = ClusterMetadata::default();
 
-        topology.topics.insert(
+        metadata.topics.insert(
             TOPIC,
             Topic {
                 name: "orders".to_owned(),
@@ -175,7 +179,7 @@ mod tests {
             },
         );
         for (number, leader, epoch) in partitions {
-            topology.partitions.insert(
+            metadata.partitions.insert(
                 PartitionId {
                     topic: TOPIC,
                     number: *number,
@@ -184,11 +188,11 @@ mod tests {
             );
         }
 
-        topology
+        metadata
     }
 
-    fn leaders(topology: &Topology) -> Vec<(i32, i32)> {
-        topology
+    fn leaders(metadata: &ClusterMetadata) -> Vec<(i32, i32)> {
+        metadata
             .partitions
             .iter()
             .map(|(id, partition)| (id.number, partition.leader.unwrap().0))
@@ -198,9 +202,9 @@ mod tests {
     #[test]
     fn higher_leader_epoch_wins_in_any_order() {
         let [old, new] =
-            [&[(0, 1, 4), (1, 1, 4)], &[(0, 2, 5), (1, 2, 4)]].map(|list| Arc::new(topology(list)));
-        let merged = |answers: [&Arc<Topology>; 2]| {
-            Topology::merge_answers(answers.into_iter().cloned()).unwrap()
+            [&[(0, 1, 4), (1, 1, 4)], &[(0, 2, 5), (1, 2, 4)]].map(|list| Arc::new(metadata(list)));
+        let merged = |answers: [&Arc<ClusterMetadata>; 2]| {
+            ClusterMetadata::merge_answers(answers.into_iter().cloned()).unwrap()
         };
         assert_eq!(leaders(&merged([&old, &new])), [(0, 2), (1, 1)]);
         assert_eq!(
@@ -218,8 +222,8 @@ mod tests {
 
     #[test]
     fn smaller_isr_wins_among_answers_with_the_same_epoch() {
-        let small = Arc::new(topology(&[(0, 1, 4)]));
-        let mut large = Topology::clone(&small);
+        let small = Arc::new(metadata(&[(0, 1, 4)]));
+        let mut large = ClusterMetadata::clone(&small);
         large
             .partitions
             .values_mut()
@@ -227,7 +231,7 @@ mod tests {
         let large = Arc::new(large);
         for answers in [[&small, &large], [&large, &small]] {
             assert_eq!(
-                Topology::merge_answers(answers.into_iter().cloned()).as_ref(),
+                ClusterMetadata::merge_answers(answers.into_iter().cloned()).as_ref(),
                 Some(&small)
             );
         }
@@ -242,9 +246,9 @@ mod tests {
     #[test]
     fn only_answers_of_the_same_time_add_partitions() {
         let [small, large] = [&[(1, 1, 4)][..], &[(0, 1, 4), (1, 1, 4), (2, 1, 4)]]
-            .map(|list| Arc::new(topology(list)));
+            .map(|list| Arc::new(metadata(list)));
         assert_eq!(
-            Topology::merge_answers([Arc::clone(&small), Arc::clone(&large)]),
+            ClusterMetadata::merge_answers([Arc::clone(&small), Arc::clone(&large)]),
             Some(Arc::clone(&large))
         );
         assert_eq!(
@@ -252,13 +256,13 @@ mod tests {
             small,
             "the other partitions may have been deleted"
         );
-        assert_eq!(Topology::merge_answers([]), None);
+        assert_eq!(ClusterMetadata::merge_answers([]), None);
     }
 
     #[test]
     fn missing_fields_come_from_the_other_source() {
-        let mut base = topology(&[]);
-        let mut other = topology(&[]);
+        let mut base = metadata(&[]);
+        let mut other = metadata(&[]);
         let registration = |rack: Option<&str>, state| Registration {
             rack: rack.map(|rack| Rack(rack.to_owned())),
             state,
