@@ -339,7 +339,7 @@ impl SharedParts<'_> {
         tasks.push(tokio::spawn(sample_trends(
             self.monitor.clone(),
             NodeClock::Machine,
-            self.settings.policy.limits.log_end_age_max,
+            self.settings.policy.limits.log_end_offset_age_max,
         )));
     }
 
@@ -638,7 +638,7 @@ fn check_members(settings: &Settings, stored: &SnapshotData) -> Result<(), Comma
     })
 }
 
-/// Answers the requests that need recent log ends, also those of the other nodes.
+/// Answers the requests that need recent log end offsets, also those of the other nodes.
 async fn answer_about_replicas(
     handler: Arc<RequestHandler>,
     mut requests: mpsc::Receiver<PendingRequest>,

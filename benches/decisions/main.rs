@@ -29,8 +29,8 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::observation::{
-    BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, MetadataReading, Observation,
-    OffsetsReading, QuorumReading, Reachability, ReadScope, Report,
+    BrokerObservation, Fact, LogEndOffset, MetadataLag, MetadataLagState, MetadataReading,
+    Observation, OffsetsReading, QuorumReading, Reachability, ReadScope, Report,
 };
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
@@ -142,16 +142,16 @@ fn tracker(metadata: &Arc<ClusterMetadata>, policy: &Policy) -> BrokerTracker {
             .partitions
             .iter()
             .filter(|(_, partition)| partition.replicas.contains(broker));
-        let end = |partition: &Partition| LogEnd {
+        let end = |partition: &Partition| LogEndOffset {
             offset: Offset(1000),
             leader_epoch: Some(partition.leader_epoch),
         };
-        let log_ends = held.map(|(id, partition)| (*id, end(partition))).collect();
+        let log_end_offsets = held.map(|(id, partition)| (*id, end(partition))).collect();
 
         note(Fact::Offsets(OffsetsReading {
             broker: *broker,
             sent_at,
-            log_ends,
+            log_end_offsets,
             high_watermarks: BTreeMap::new(),
             withheld: [].into(),
         }));
@@ -162,8 +162,8 @@ fn tracker(metadata: &Arc<ClusterMetadata>, policy: &Policy) -> BrokerTracker {
         controller: ControllerId(100),
         controller_epoch: ControllerEpoch(1),
         high_watermark: Offset(9),
-        controller_log_end: Offset(9),
-        log_ends: metadata
+        controller_log_end_offset: Offset(9),
+        log_end_offsets: metadata
             .brokers
             .keys()
             .map(|broker| (*broker, Offset(9)))
@@ -224,7 +224,7 @@ fn snapshot(tracker: &BrokerTracker, report: &Report, policy: &Policy) -> Snapsh
         voters.iter().map(|node| (*node, (NOW, report))).collect();
     let constraints = ActiveConstraints::default();
     let inputs = SnapshotInputs {
-        fresh_log_ends: &Default::default(),
+        fresh_log_end_offsets: &Default::default(),
         now: NOW,
         log_time: LogTime(1),
         taken_by: NodeId(1),

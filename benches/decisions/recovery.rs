@@ -105,15 +105,15 @@ fn readings(partitions: i32) -> Readings {
     readings
 }
 
-fn copies(metadata: &ClusterMetadata, broker: BrokerId, log_end: Offset) -> Fact {
+fn copies(metadata: &ClusterMetadata, broker: BrokerId, log_end_offset: Offset) -> Fact {
     let mut copies = BTreeMap::new();
     for (id, partition) in metadata.partitions.iter().take(LEADERLESS) {
         let copy = SurvivingCopy {
             broker,
             last_epoch: Some(LeaderEpoch(partition.leader_epoch.0 - 1)),
             last_epoch_start: Offset(0),
-            log_end,
-            high_watermark: log_end,
+            log_end_offset,
+            high_watermark: log_end_offset,
             open_transactions: Some(Vec::new()),
         };
         copies.insert(*id, (partition.leader_epoch, CopyAnswer::Described(copy)));

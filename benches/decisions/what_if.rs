@@ -15,7 +15,7 @@ use tanist_model::answer::dry_run::ActionSummary;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{BrokerId, Offset, Rack};
 use tanist_model::failover::observation::{
-    Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading,
+    Fact, LogDirState, LogDirsReading, LogEndOffset, Observation, OffsetsReading,
 };
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Registration};
 use tanist_model::operator::dry_run::WhatIf;
@@ -52,17 +52,17 @@ fn large_metadata() -> ClusterMetadata {
     metadata
 }
 
-/// Adds two readings of each broker's log ends and log directory, between which every replica has
-/// grown.
+/// Adds two readings of each broker's log end offsets and log directory, between which every
+/// replica has grown.
 fn add_traffic(tracker: &mut BrokerTracker, metadata: &ClusterMetadata) {
     for (broker, hosted) in metadata.partitions_by_broker(&BTreeSet::new()) {
         for (seconds_later, size) in [(5, 2_000), (40, 900_000)] {
             let sent_at = NOW.plus(Duration::from_secs(seconds_later));
-            let end = |id| LogEnd {
+            let end = |id| LogEndOffset {
                 offset: Offset(size),
                 leader_epoch: metadata.partitions.get(id).map(|it| it.leader_epoch),
             };
-            let log_ends = hosted.iter().map(|id| (*id, end(id))).collect();
+            let log_end_offsets = hosted.iter().map(|id| (*id, end(id))).collect();
             let dirs = vec![LogDirState {
                 path: String::new(),
                 offline: false,
@@ -75,7 +75,7 @@ fn add_traffic(tracker: &mut BrokerTracker, metadata: &ClusterMetadata) {
                 Fact::Offsets(OffsetsReading {
                     broker,
                     sent_at,
-                    log_ends,
+                    log_end_offsets,
                     high_watermarks: BTreeMap::new(),
                     withheld: [].into(),
                 }),

@@ -206,8 +206,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S19",
-        "a failover with fresh log ends loses no more than the noise beyond the best eligible \
-         follower",
+        "a failover with fresh log end offsets loses no more than the noise beyond the best \
+         eligible follower",
     ),
     (
         "S20",

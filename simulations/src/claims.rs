@@ -15,13 +15,13 @@ use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::decision::{DecidedAction, Inaction};
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::outlook::Outage;
 use tanist_model::failover::ruling::Objection;
 
 /// Smaller errors are not clear. A follower can wait a second before it fetches from a new leader,
-/// and Kafka's sessions begin with a heartbeat, every 2 s. Tanist reads log ends only every 5 s,
-/// unless they look suspicious. This limit makes no allowance for that.
+/// and Kafka's sessions begin with a heartbeat, every 2 s. Tanist reads log end offsets only every
+/// 5 s, unless they look suspicious. This limit makes no allowance for that.
 const CLEAR_ERROR: Duration = Duration::from_secs(2);
 
 /// How long after the end of a plain outage Tanist must know its length.
@@ -224,7 +224,7 @@ impl RecordedOutage {
         let earliest = if is_trio_disturbed {
             Timestamp(0)
         } else {
-            self.from.minus(LOG_END_INTERVAL)
+            self.from.minus(LOG_END_OFFSET_INTERVAL)
         };
         let truth: Duration = real
             .meter
@@ -243,7 +243,7 @@ impl RecordedOutage {
 
 /// Returns by how much a figure with "about" or "at least" may be wrong.
 fn rough_error(truth: Duration) -> Duration {
-    (truth / 10).max(LOG_END_INTERVAL + CLEAR_ERROR)
+    (truth / 10).max(LOG_END_OFFSET_INTERVAL + CLEAR_ERROR)
 }
 
 /// Returns whether a broker had a fault in this time that only Tanist's connections met.

@@ -62,7 +62,7 @@ impl ClusterWatcher {
     pub(crate) fn take_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {
         let truth = kafka.truth();
         let mut changes: Vec<ClusterChange> = self.new_acks_one_losses(kafka).into_iter().collect();
-        let end = truth.metadata_log_end();
+        let end = truth.metadata_log_end_offset();
         if self.metadata_end == end && end != Offset(0) {
             return changes;
         }

@@ -83,10 +83,10 @@ pub struct Kafka {
     controller_active_since: Timestamp,
     election_scheduled: bool,
     registrations: BTreeMap<BrokerId, BrokerRegistration>,
-    metadata_log_end: u64,
+    metadata_log_end_offset: u64,
     metadata_log_growth: VecDeque<(Timestamp, u64)>,
     /// The log end before the first entry of `metadata_log_growth`.
-    metadata_log_end_before: u64,
+    metadata_log_end_offset_before: u64,
 
     brokers: BTreeMap<BrokerId, Broker>,
     catalogue: Catalogue,

@@ -268,18 +268,18 @@ impl Network for SimulatedNetwork {
                 Answer::Reply(reply) => reply,
                 Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
                 Answer::Offsets {
-                    log_ends,
+                    log_end_offsets,
                     mut high_watermarks,
                 } => {
                     high_watermarks.retain(|id, _| led_partitions.binary_search(id).is_ok());
-                    let log_ends = log_ends
+                    let log_end_offsets = log_end_offsets
                         .into_iter()
                         .filter_map(|(id, end)| Some((id, end.ok()?)))
                         .collect();
                     Reply::Offsets(OffsetsReading {
                         broker,
                         sent_at,
-                        log_ends,
+                        log_end_offsets,
                         high_watermarks,
                         withheld: [].into(),
                     })
@@ -397,11 +397,11 @@ fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
     let voters = quorum
         .voters
         .iter()
-        .map(|(ControllerId(id), position)| (BrokerId(*id), position.log_end));
+        .map(|(ControllerId(id), position)| (BrokerId(*id), position.log_end_offset));
     let positions = quorum
         .observers
         .iter()
-        .map(|(id, position)| (*id, position.log_end))
+        .map(|(id, position)| (*id, position.log_end_offset))
         .chain(voters);
 
     let fetched = quorum
@@ -414,9 +414,9 @@ fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
         controller: quorum.leader,
         controller_epoch: quorum.epoch,
         high_watermark: quorum.high_watermark,
-        controller_log_end: quorum.log_end,
-        log_ends: positions
-            .chain([(BrokerId(quorum.leader.0), quorum.log_end)])
+        controller_log_end_offset: quorum.log_end_offset,
+        log_end_offsets: positions
+            .chain([(BrokerId(quorum.leader.0), quorum.log_end_offset)])
             .collect(),
         voters: fetched
             .chain(silent)

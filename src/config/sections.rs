@@ -110,7 +110,7 @@ impl Settings {
     /// Returns the settings that answers to questions depend on.
     pub fn answer_settings(&self) -> AnswerSettings {
         AnswerSettings {
-            log_end_age_max: self.policy.limits.log_end_age_max,
+            log_end_offset_age_max: self.policy.limits.log_end_offset_age_max,
             replicas_min: self.risks.replicas_min,
         }
     }

@@ -48,10 +48,13 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
     reported
 }
 
-/// `ends` are the highest log ends so far. The last reading of a new leader can be older than that
-/// of the leader before it, and a commit that followed it would look like a reset.
+/// `ends` are the highest log end offsets so far. The last reading of a new leader can be older
+/// than that of the leader before it, and a commit that followed it would look like a reset.
 fn reading(
-    TopicMetrics { metadata, log_ends }: &TopicMetrics,
+    TopicMetrics {
+        metadata,
+        log_end_offsets,
+    }: &TopicMetrics,
     ends: &mut BTreeMap<PartitionId, Offset>,
     wall_ms: u64,
 ) -> GroupsReading {
@@ -59,11 +62,11 @@ fn reading(
         wall_ms,
         ..GroupsReading::default()
     };
-    let mut log_ends = log_ends.sorted_lookup();
+    let mut log_end_offsets = log_end_offsets.sorted_lookup();
     for (id, partition) in &metadata.partitions {
         if let Some(end) = partition
             .leader
-            .and_then(|leader| log_ends.get(id, leader))
+            .and_then(|leader| log_end_offsets.get(id, leader))
             .map(|end| end.offset)
         {
             let highest = ends.entry(*id).or_insert(end);

@@ -333,7 +333,7 @@ impl SimulatedNode {
         tokio::spawn(sample_trends(
             monitor.clone(),
             clock_of_node.clone(),
-            settings.policy.limits.log_end_age_max,
+            settings.policy.limits.log_end_offset_age_max,
         ));
 
         let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);

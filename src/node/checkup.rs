@@ -107,7 +107,7 @@ pub(crate) async fn check(
     let access = [
         (Ability::ReadMetadata, access(&metadata)),
         (Ability::ReadTopicSettings, topic_access.settings),
-        (Ability::ReadLogEnds, topic_access.log_ends),
+        (Ability::ReadLogEndOffsets, topic_access.log_end_offsets),
         (Ability::ReadQuorum, quorum),
         (Ability::ReadReassignments, reassignments),
         (Ability::ReadLogDirs, log_dirs),
@@ -389,7 +389,7 @@ fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
 
 struct TopicAccess {
     settings: Access,
-    log_ends: Access,
+    log_end_offsets: Access,
     add_partitions: Access,
     change_settings: Access,
     compare_copies: Access,
@@ -400,14 +400,14 @@ impl TopicAccess {
     fn all(access: &Access) -> Self {
         let [
             settings,
-            log_ends,
+            log_end_offsets,
             add_partitions,
             change_settings,
             compare_copies,
         ] = [(); 5].map(|()| access.clone());
         Self {
             settings,
-            log_ends,
+            log_end_offsets,
             add_partitions,
             change_settings,
             compare_copies,
@@ -416,8 +416,8 @@ impl TopicAccess {
     }
 }
 
-/// Tries to read the settings of one topic, the log end of a replica of this broker, and the rights
-/// on the topic.
+/// Tries to read the settings of one topic, the log end offset of a replica of this broker, and the
+/// rights on the topic.
 async fn check_topics(
     connection: &Connection,
     cluster: &ClusterView,
@@ -453,7 +453,7 @@ async fn check_topics(
         Some(TopicPartition::new(topic.name.clone(), hosted.index))
     });
 
-    let log_ends = match hosted {
+    let log_end_offsets = match hosted {
         Some(partition) => access(
             &connection
                 .end_offsets(&[partition], ReplicaSide::OwnLog, DOCTOR_TIMEOUT)
@@ -472,7 +472,7 @@ async fn check_topics(
     let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
     TopicAccess {
         settings,
-        log_ends,
+        log_end_offsets,
         add_partitions,
         change_settings,
         compare_copies,

@@ -497,14 +497,14 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     );
     for broker in snapshot.metadata.brokers.keys() {
         for id in snapshot.metadata.partitions.keys() {
-            let Some(end) = snapshot.log_ends.get(id, *broker) else {
+            let Some(end) = snapshot.log_end_offsets.get(id, *broker) else {
                 continue;
             };
-            let log_ends = [(*id, end)].into();
+            let log_end_offsets = [(*id, end)].into();
             sources.push(vec![Fact::Offsets(offsets_reading(
                 broker.0,
                 ago(40),
-                log_ends,
+                log_end_offsets,
             ))]);
         }
         sources.push(connection_facts(*broker, snapshot, ago(70)));
@@ -550,7 +550,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     let own = tracker.report(now);
     reports.insert(NodeId(1), (now, &own));
     let inputs = SnapshotInputs {
-        fresh_log_ends: &Default::default(),
+        fresh_log_end_offsets: &Default::default(),
         now,
         log_time: LogTime(1_000_000),
         taken_by: NodeId(1),

@@ -245,7 +245,7 @@ impl Planner<'_> {
             .iter()
             .filter(|copy| readings.last_isrs.contains(id, copy.broker));
         let (intact, damaged): (Vec<&SurvivingCopy>, Vec<_>) =
-            members.partition(|copy| copy.log_end >= watermark);
+            members.partition(|copy| copy.log_end_offset >= watermark);
         let missing = partition.replicas.len() - copies.len() + damaged.len();
         let is_best = copies.iter().all(|other| other.rank() <= elected.rank());
 
@@ -263,9 +263,9 @@ fn gap_to_others(copy: &SurvivingCopy, copies: &[&SurvivingCopy]) -> u64 {
     let mut gap = 0;
     for other in copies {
         let shared_until = if other.last_epoch > copy.last_epoch {
-            copy.log_end.min(other.last_epoch_start)
+            copy.log_end_offset.min(other.last_epoch_start)
         } else {
-            copy.log_end
+            copy.log_end_offset
         };
         gap = gap.max(other.high_watermark.0.saturating_sub(shared_until.0));
     }

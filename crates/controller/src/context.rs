@@ -132,8 +132,11 @@ impl StepContext<'_> {
             .collect();
 
         let readings = self.observations.tracker.readings();
-        let fresh_log_ends = match &readings.metadata {
-            Some(known) => self.observations.fresh_log_ends.answers(&known.metadata),
+        let fresh_log_end_offsets = match &readings.metadata {
+            Some(known) => self
+                .observations
+                .fresh_log_end_offsets
+                .answers(&known.metadata),
             None => Default::default(),
         };
         let inputs = SnapshotInputs {
@@ -143,7 +146,7 @@ impl StepContext<'_> {
             voters: &self.options.voters,
             reports: &reports,
             readings,
-            fresh_log_ends: &fresh_log_ends,
+            fresh_log_end_offsets: &fresh_log_end_offsets,
             constraints: &constraints,
         };
 

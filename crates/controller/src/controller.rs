@@ -406,8 +406,8 @@ impl Controller {
         }
 
         let leader_change = self.lead(now, |leader, context| match &observation.fact {
-            Fact::FreshLogEnds(reading) => {
-                let ends_the_wait = context.observations.fresh_log_ends.note(reading);
+            Fact::FreshLogEndOffsets(reading) => {
+                let ends_the_wait = context.observations.fresh_log_end_offsets.note(reading);
                 if ends_the_wait {
                     Changed::Decision
                 } else {
@@ -427,8 +427,8 @@ impl Controller {
 
     /// Sends the probes that this node's tracker requests.
     fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Changed {
-        // Only the leader needs log ends. The brokers are busy with the failover, so the other
-        // nodes do not ask.
+        // Only the leader needs log end offsets. The brokers are busy with the failover, so the
+        // other nodes do not ask.
         let leads = self.leader.is_some();
         for probe in update.probes {
             if leads || !matches!(probe, ProbeRequest::Offsets { .. }) {
@@ -590,7 +590,7 @@ impl Controller {
             return;
         };
 
-        self.observations.fresh_log_ends.clear();
+        self.observations.fresh_log_end_offsets.clear();
         for sender in leader.into_senders() {
             self.effects
                 .extend(Effect::answer(sender, OperatorResponse::OutcomeUnknown));

@@ -644,8 +644,12 @@ impl Leader {
 
         // No other plan may take the turn of the failover that waits. The last answer starts the
         // next round, and each tick checks the deadline.
-        let fresh_log_ends = &mut context.observations.fresh_log_ends;
-        if fresh_log_ends.awaits_log_ends(context.now.at, snapshot, &context.options.policy) {
+        let fresh_log_end_offsets = &mut context.observations.fresh_log_end_offsets;
+        if fresh_log_end_offsets.awaits_log_end_offsets(
+            context.now.at,
+            snapshot,
+            &context.options.policy,
+        ) {
             self.decision_due_at = context.now.at;
             return;
         }

@@ -18,7 +18,7 @@ use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::{ProbeKind, Report};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::kafka::login::LoginProblems;
-use tanist_observe::fresh_log_ends::FreshLogEnds;
+use tanist_observe::fresh_log_end_offsets::FreshLogEndOffsets;
 use tanist_observe::tracker::BrokerTracker;
 use tanist_text::render::probe_error_line;
 
@@ -49,7 +49,7 @@ pub(super) struct Observations {
     /// This node's own view of the brokers.
     pub(super) tracker: BrokerTracker,
     /// Empty unless this node leads.
-    pub(super) fresh_log_ends: FreshLogEnds,
+    pub(super) fresh_log_end_offsets: FreshLogEndOffsets,
     /// The newest report of each node and when it arrived.
     pub(super) reports: BTreeMap<NodeId, (Timestamp, PeerReport)>,
     pub(super) pause_file: PauseFile,
@@ -94,7 +94,7 @@ impl Observations {
             me: tracker.node(),
             voters,
             tracker,
-            fresh_log_ends: FreshLogEnds::default(),
+            fresh_log_end_offsets: FreshLogEndOffsets::default(),
             reports: BTreeMap::new(),
             member_stores: BTreeMap::new(),
             votes_alone: false,

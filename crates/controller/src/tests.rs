@@ -5,7 +5,7 @@ mod alerts;
 mod changes;
 mod failback;
 mod fixtures;
-mod fresh_log_ends;
+mod fresh_log_end_offsets;
 mod fuzz;
 mod leadership_transfer;
 mod operators;

@@ -19,7 +19,7 @@ use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::{Unseen, WriteOutage};
 use tanist_model::basics::ids::{IncidentId, PartitionId};
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
 
 /// The regular metadata shows a change within this time.
@@ -225,7 +225,7 @@ impl OutageAccounts {
         // If writes wait at the first reading after an election, that election has not helped.
         if is_from_offsets
             && let Some(&last_end) = self.counted_until.values().max()
-            && since.since(last_end) <= LOG_END_INTERVAL
+            && since.since(last_end) <= LOG_END_OFFSET_INTERVAL
         {
             since = since.min(last_end);
         }

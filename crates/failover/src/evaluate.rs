@@ -436,8 +436,8 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
 
     Snapshot {
         metadata: Arc::new(metadata),
-        log_ends: snapshot.log_ends.for_partitions(&partitions),
-        fresh_log_ends: snapshot.fresh_log_ends.for_partitions(&partitions),
+        log_end_offsets: snapshot.log_end_offsets.for_partitions(&partitions),
+        fresh_log_end_offsets: snapshot.fresh_log_end_offsets.for_partitions(&partitions),
         gaps: snapshot.gaps.for_partitions(&partitions),
         unknown_gaps: snapshot.unknown_gaps.clone(),
         records_in_per_sec: snapshot.records_in_per_sec.for_partitions(&partitions),

@@ -40,7 +40,7 @@ use tanist_model::failover::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
-    BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag,
+    BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEndOffset, MetadataLag,
     MetadataLagState, MetadataReading, OffsetsReading, ProbeError, ProbeKind, Reachability,
     ReadScope, Report,
 };
@@ -99,12 +99,12 @@ pub fn metadata_reading(text: &str, sent_at: Timestamp) -> MetadataReading {
 pub fn offsets_reading(
     broker: i32,
     sent_at: Timestamp,
-    log_ends: BTreeMap<PartitionId, LogEnd>,
+    log_end_offsets: BTreeMap<PartitionId, LogEndOffset>,
 ) -> OffsetsReading {
     OffsetsReading {
         broker: BrokerId(broker),
         sent_at,
-        log_ends,
+        log_end_offsets,
         high_watermarks: BTreeMap::new(),
         withheld: [].into(),
     }
@@ -153,7 +153,8 @@ pub fn parse(text: &str) -> (Snapshot, Policy) {
         .map(|line| line.split('#').next().unwrap_or("").trim())
         .collect();
 
-    // Parse brokers and partitions first, because the default reports and log ends depend on them.
+    // Parse brokers and partitions first, because the default reports and log end offsets depend on
+    // them.
     for pass in [0, 1] {
         for line in lines.iter().filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
@@ -178,7 +179,7 @@ struct SnapshotBuilder {
     snapshot: Snapshot,
     metadata: ClusterMetadata,
     policy: Policy,
-    ends: BTreeMap<PartitionId, BTreeMap<BrokerId, LogEnd>>,
+    ends: BTreeMap<PartitionId, BTreeMap<BrokerId, LogEndOffset>>,
     grows: BTreeMap<PartitionId, (u64, u64)>,
     bytes_in: BTreeMap<BrokerId, u64>,
 }
@@ -197,8 +198,8 @@ impl SnapshotBuilder {
             metadata_sources: [].into(),
             metadata_scope: ReadScope::Cluster,
             loads: BTreeMap::new(),
-            log_ends: PerReplica::default(),
-            fresh_log_ends: PerReplica::default(),
+            log_end_offsets: PerReplica::default(),
+            fresh_log_end_offsets: PerReplica::default(),
             gaps: PerReplica::default(),
             unknown_gaps: Default::default(),
             records_in_per_sec: PerReplica::default(),
@@ -262,7 +263,7 @@ impl SnapshotBuilder {
         }
 
         for (id, partition) in &self.metadata.partitions {
-            let end = LogEnd {
+            let end = LogEndOffset {
                 offset: Offset(1000),
                 leader_epoch: Some(partition.leader_epoch),
             };
@@ -276,10 +277,10 @@ impl SnapshotBuilder {
     }
 
     fn finish(mut self) -> (Snapshot, Policy) {
-        let replicas = |(id, ends): (PartitionId, BTreeMap<BrokerId, LogEnd>)| {
+        let replicas = |(id, ends): (PartitionId, BTreeMap<BrokerId, LogEndOffset>)| {
             ends.into_iter().map(move |(broker, end)| (id, broker, end))
         };
-        self.snapshot.log_ends = self.ends.into_iter().flat_map(replicas).collect();
+        self.snapshot.log_end_offsets = self.ends.into_iter().flat_map(replicas).collect();
         self.snapshot.loads = broker_loads(&self.metadata);
         for (broker, load) in &mut self.snapshot.loads {
             load.bytes_in_per_sec = self.bytes_in.get(broker).copied();
@@ -570,7 +571,7 @@ impl SnapshotBuilder {
         let ends = parse_ends(ends)?;
         for id in numbers(range).map(partition) {
             let replicas = ends.iter().map(|(broker, end)| (id, *broker, *end));
-            self.snapshot.fresh_log_ends.extend(replicas);
+            self.snapshot.fresh_log_end_offsets.extend(replicas);
         }
         Some(())
     }
@@ -729,12 +730,12 @@ impl SnapshotBuilder {
 }
 
 /// Parses words such as `2=90`, or `2=90@6` with a leader epoch.
-fn parse_ends(words: &[&str]) -> Option<BTreeMap<BrokerId, LogEnd>> {
+fn parse_ends(words: &[&str]) -> Option<BTreeMap<BrokerId, LogEndOffset>> {
     let mut ends = BTreeMap::new();
     for word in words {
         let (broker, offset) = word.split_once('=')?;
         let (offset, epoch) = offset.split_once('@').unwrap_or((offset, "7"));
-        let end = LogEnd {
+        let end = LogEndOffset {
             offset: Offset(offset.parse().ok()?),
             leader_epoch: Some(LeaderEpoch(epoch.parse().ok()?)),
         };

@@ -601,9 +601,10 @@ fn check_failure(
     check_precondition(&Precondition::StillUnreachable(broker), context, objections);
 
     // If the broker's partitions still gain records, some clients reach it, and a failover would
-    // interrupt them. Seeing that takes two readings of the log ends. Tanist skips the check if the
-    // broker is probably dead: it lags in the metadata log, or it refuses connections and the cause
-    // is not known yet. If it is alive after all, it is back in the ISRs within 2 s (decision 4).
+    // interrupt them. Seeing that takes two readings of the log end offsets. Tanist skips the check
+    // if the broker is probably dead: it lags in the metadata log, or it refuses connections and
+    // the cause is not known yet. If it is alive after all, it is back in the ISRs within 2 s
+    // (decision 4).
     let refused_and_unclassified =
         kind == FindingKind::LeaderUnreachable && context.mostly_refused(broker);
     let seems_dead = kind != FindingKind::ClientListenerUnreachable

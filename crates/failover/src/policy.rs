@@ -75,7 +75,7 @@ pub struct Limits {
     /// A replica cannot become leader if its log end offset was read longer ago than this: two
     /// readings and some delay.
     #[serde(with = "Millis", rename = "log_end_age_max_ms")]
-    pub log_end_age_max: Duration,
+    pub log_end_offset_age_max: Duration,
     /// An older report of another node does not count. Nodes report every 250 ms.
     #[serde(with = "Millis", rename = "report_age_max_ms")]
     pub report_age_max: Duration,
@@ -93,7 +93,7 @@ impl Default for Limits {
             partitions_per_batch: 50,
             epochs_per_second: 600,
             metadata_age_max: secs(5),
-            log_end_age_max: secs(12),
+            log_end_offset_age_max: secs(12),
             report_age_max: ms(500),
             abstain_at_health_score: 4,
             cool_down_max: secs(300),

@@ -22,9 +22,9 @@ use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::failover::broker_record::Eligibility;
 use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::{LogEnd, Reachability};
+use tanist_model::failover::observation::{LogEndOffset, Reachability};
 use tanist_model::failover::plan::{
-    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndsAge, Promotion, Score,
+    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndOffsetsAge, Promotion, Score,
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{BrokerState, Partition, PartitionSet};
@@ -79,7 +79,7 @@ pub struct ScoredPartition {
     /// In the order of the replica list. The racks and the numbers of leaders are left out, because
     /// it takes too long to copy them for each partition.
     pub candidates: Vec<Candidate>,
-    pub log_ends: LogEndsAge,
+    pub log_end_offsets: LogEndOffsetsAge,
     /// A lag of up to this many records does not count.
     pub noise_records: u64,
 }
@@ -160,10 +160,10 @@ impl<'a> LeaderScorer<'a> {
     /// Returns all replicas of a partition, each with its score or the first hard rule that it
     /// breaks. `ends` has one entry for each replica, in the order of the replica list.
     ///
-    /// If a follower has not told its log end since the failure, the offsets are some seconds old
-    /// (decision 4). The best score may then go to a replica that no longer has the longest log,
-    /// which can lose more `acks=1` records. Records that were acknowledged with `acks=all` are
-    /// safe, because only in-sync replicas get a score (invariant 7).
+    /// If a follower has not told its log end offset since the failure, the offsets are some
+    /// seconds old (decision 4). The best score may then go to a replica that no longer has the
+    /// longest log, which can lose more `acks=1` records. Records that were acknowledged with
+    /// `acks=all` are safe, because only in-sync replicas get a score (invariant 7).
     pub fn score_partition(
         &self,
         id: &PartitionId,
@@ -256,7 +256,7 @@ impl<'a> LeaderScorer<'a> {
 
         ScoredPartition {
             candidates,
-            log_ends: age,
+            log_end_offsets: age,
             noise_records,
         }
     }
@@ -299,7 +299,7 @@ impl<'a> LeaderScorer<'a> {
         broker: BrokerId,
         id: &PartitionId,
         partition: &Partition,
-        end: Option<LogEnd>,
+        end: Option<LogEndOffset>,
         reassigning: bool,
     ) -> Option<Ineligible> {
         if self.failed.contains(&broker) {
@@ -331,7 +331,7 @@ impl<'a> LeaderScorer<'a> {
         }
 
         if end.is_none() {
-            return Some(Ineligible::LogEndUnknown);
+            return Some(Ineligible::LogEndOffsetUnknown);
         }
         if reassigning {
             return Some(Ineligible::Reassigning);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::failover::observation::{LOG_END_INTERVAL, PING_INTERVAL};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, PING_INTERVAL};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 
 /// How often a node judges the brokers and sends its report, and the leader decides, if nothing
@@ -32,7 +32,8 @@ pub const COPIED_WITHIN: Duration = Duration::from_secs(1);
 pub const STILL_MIN: Duration = COPIED_WITHIN.saturating_sub(Duration::from_millis(100));
 
 /// Two regular readings of the offsets are at least this far apart.
-pub const READING_GAP_MIN: Duration = LOG_END_INTERVAL.saturating_sub(Duration::from_secs(1));
+pub const READING_GAP_MIN: Duration =
+    LOG_END_OFFSET_INTERVAL.saturating_sub(Duration::from_secs(1));
 
 /// A high watermark that stands still for this long, although its leader has more records, holds
 /// producers up.
@@ -45,7 +46,7 @@ pub const TRIAL_TIMEOUT: Duration = COPIED_WITHIN.saturating_mul(5);
 pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
 
 /// How long a node looks for traffic that shows whether followers work: one reading and one sample.
-pub const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
+pub const PROOF_AWAITED_FOR: Duration = LOG_END_OFFSET_INTERVAL.saturating_add(COPIED_WITHIN);
 
 /// How long a healthy broker may hold back high watermarks after its start. By then, each of its
 /// replicas keeps up, or Kafka has dropped it from the ISR.
@@ -74,7 +75,7 @@ const _: () = {
     );
 
     let found_within = SETTLES_WITHIN
-        .saturating_add(LOG_END_INTERVAL)
+        .saturating_add(LOG_END_OFFSET_INTERVAL)
         .saturating_add(STOPPED_AFTER);
     assert!(
         found_within.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
@@ -87,7 +88,7 @@ const _: () = {
         "a diagnosis gets its chance before the deadline for stuck partitions"
     );
     assert!(
-        deadline + 2 * LOG_END_INTERVAL.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
+        deadline + 2 * LOG_END_OFFSET_INTERVAL.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
         "followers are still in sync at the deadline, also if its first and last readings are late"
     );
     assert!(

@@ -22,7 +22,8 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::observation::{
-    BrokerSettings, LogDirState, LogDirsReading, LogEnd, OffsetsReading, ProbeError, QuorumReading,
+    BrokerSettings, LogDirState, LogDirsReading, LogEndOffset, OffsetsReading, ProbeError,
+    QuorumReading,
 };
 use tanist_model::kafka::lost_records::EpochQuery;
 use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignment};
@@ -350,11 +351,11 @@ impl Exchange {
     ) -> Result<OffsetsReading, CallError> {
         let broker = self.broker();
         let sent_at = clock::timestamp();
-        let log_ends = self
+        let log_end_offsets = self
             .list_offsets(hosted, ReplicaSide::OwnLog, names)
             .await?;
 
-        // A leader's log ends alone would look as if its followers had copied everything.
+        // A leader's log end offsets alone would look as if its followers had copied everything.
         let answers = self
             .list_offsets(led, ReplicaSide::HighWatermark, names)
             .await?;
@@ -370,7 +371,7 @@ impl Exchange {
         Ok(OffsetsReading {
             broker,
             sent_at,
-            log_ends: known_offsets(log_ends, names).collect(),
+            log_end_offsets: known_offsets(log_end_offsets, names).collect(),
             high_watermarks,
             withheld,
         })
@@ -720,10 +721,10 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
         controller: ControllerId(leader),
         controller_epoch: ControllerEpoch(quorum.leader_epoch),
         high_watermark: quorum.high_watermark.and_then(offset)?,
-        controller_log_end: replicas()
+        controller_log_end_offset: replicas()
             .find(|replica| replica.id == leader)
             .and_then(end)?,
-        log_ends: newest_entries(replicas())
+        log_end_offsets: newest_entries(replicas())
             .filter_map(|replica| Some((BrokerId(replica.id), end(replica)?)))
             .collect(),
         voters: quorum
@@ -830,13 +831,13 @@ fn refused(code: ResponseError, message: Option<String>) -> CallError {
 fn known_offsets(
     answers: Vec<EndOffset>,
     names: &TopicNames,
-) -> impl Iterator<Item = (PartitionId, LogEnd)> {
+) -> impl Iterator<Item = (PartitionId, LogEndOffset)> {
     answers.into_iter().filter_map(|end| {
-        let log_end = LogEnd {
+        let log_end_offset = LogEndOffset {
             offset: offset(end.end_offset.ok()?)?,
             leader_epoch: end.leader_epoch.map(LeaderEpoch),
         };
-        Some((names.partition(&end.partition)?, log_end))
+        Some((names.partition(&end.partition)?, log_end_offset))
     })
 }
 
@@ -874,9 +875,9 @@ mod tests {
 
     #[test]
     fn broker_with_a_new_disk_counts_with_its_newest_entry() {
-        let entry = |id, log_end, fetched_ms| QuorumReplica {
+        let entry = |id, log_end_offset, fetched_ms| QuorumReplica {
             id,
-            log_end_offset: Some(log_end),
+            log_end_offset: Some(log_end_offset),
             last_fetch_ms: Some(fetched_ms),
             last_caught_up_ms: None,
         };
@@ -898,8 +899,8 @@ mod tests {
                     asked_at: clock::now(),
                     round_trip: Duration::ZERO,
                 };
-                let log_ends = quorum_reading(&answer).unwrap().log_ends;
-                assert_eq!(log_ends.get(&BrokerId(2)).copied(), offset(new_end));
+                let log_end_offsets = quorum_reading(&answer).unwrap().log_end_offsets;
+                assert_eq!(log_end_offsets.get(&BrokerId(2)).copied(), offset(new_end));
             }
         }
     }

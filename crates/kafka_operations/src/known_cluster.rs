@@ -291,7 +291,7 @@ impl KnownCluster {
         };
 
         let brokers = reading
-            .log_ends
+            .log_end_offsets
             .iter()
             .filter(|(_, end)| end.0 >= committed.0)
             .map(|(broker, _)| *broker)

@@ -75,12 +75,14 @@ impl<N: Network> Client<N> {
                     self.spawn(async move |client| client.probe_sample(broker, partitions).await);
                 }
             }
-            ProbeRequest::FreshLogEnds {
+            ProbeRequest::FreshLogEndOffsets {
                 read,
                 follower,
                 requests,
             } => self.spawn(async move |client| {
-                client.probe_fresh_log_ends(read, follower, requests).await;
+                client
+                    .probe_fresh_log_end_offsets(read, follower, requests)
+                    .await;
             }),
             ProbeRequest::LeaderEpochEnds { leader, queries } => self
                 .spawn(async move |client| client.probe_leader_epoch_ends(leader, queries).await),
@@ -90,15 +92,21 @@ impl<N: Network> Client<N> {
             ProbeRequest::Offsets {
                 excluded,
                 partitions,
-            } => self.spawn(async move |client| client.probe_log_ends(&excluded, &partitions)),
+            } => {
+                self.spawn(async move |client| client.probe_log_end_offsets(&excluded, &partitions))
+            }
         }
     }
 
     /// Starts the probes of each new broker. They stop when it leaves the cluster.
     fn watch_new_brokers(self: &Arc<Self>) {
-        for (broker, [pings, log_ends, log_dirs, new_connections]) in self.known.take_unwatched() {
+        for (broker, [pings, log_end_offsets, log_dirs, new_connections]) in
+            self.known.take_unwatched()
+        {
             self.spawn(|client| Abortable::new(client.watch_pings(broker), pings));
-            self.spawn(|client| Abortable::new(client.watch_log_ends(broker), log_ends));
+            self.spawn(|client| {
+                Abortable::new(client.watch_log_end_offsets(broker), log_end_offsets)
+            });
             self.spawn(|client| Abortable::new(client.watch_log_dirs(broker), log_dirs));
             self.spawn(|client| {
                 Abortable::new(client.watch_new_connections(broker), new_connections)

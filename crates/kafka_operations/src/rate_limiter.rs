@@ -17,8 +17,8 @@ const TOKEN: Duration = Duration::from_millis(1_000 / REQUESTS_PER_SECOND as u64
 /// use up the tokens.
 pub(super) const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
 /// After this time, a delayed probe is sent without a token. With few or slow brokers, the other
-/// requests can use up all tokens for good. Log ends are read every 5 s, may pause for 3 s, and are
-/// too old after 12 s.
+/// requests can use up all tokens for good. Log end offsets are read every 5 s, may pause for 3 s,
+/// and are too old after 12 s.
 const DEFERRED_MAX: Duration = Duration::from_secs(2);
 const FULL: Duration = TOKEN.saturating_mul(REQUESTS_PER_SECOND);
 

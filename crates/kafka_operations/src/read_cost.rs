@@ -13,7 +13,7 @@ use tanist_model::answer::checkup::ReadingLoad;
 pub const DESCRIBE_PARTITION_WORK: Duration = Duration::from_micros(2);
 /// For each partition of `Metadata`: 41 ms for 30,000.
 pub const METADATA_WORK: Duration = Duration::from_nanos(1_400);
-/// For each log end or high watermark: 126 ms for 15,000.
+/// For each log end offset or high watermark: 126 ms for 15,000.
 pub const OFFSET_WORK: Duration = Duration::from_nanos(8_400);
 /// For each replica of `DescribeLogDirs`: 301 ms for 15,000.
 pub const REPLICA_SIZE_WORK: Duration = Duration::from_micros(20);
@@ -51,8 +51,9 @@ pub fn estimate(size: ClusterSize) -> ReadingLoad {
     let permille_with = |metadata_interval: Duration, offsets: usize| {
         let described = partitions * BROKERS_PER_QUERY;
         let metadata = per_second(DESCRIBE_PARTITION_WORK, described, metadata_interval);
-        let log_ends = per_second(OFFSET_WORK, offsets, intervals.offsets);
-        let work = (BASE_WORK_PER_SECOND + metadata + settings + log_dirs + log_ends) * NODES;
+        let log_end_offsets = per_second(OFFSET_WORK, offsets, intervals.offsets);
+        let work =
+            (BASE_WORK_PER_SECOND + metadata + settings + log_dirs + log_end_offsets) * NODES;
         u32::try_from(work.as_millis()).unwrap_or(u32::MAX)
     };
 

@@ -13,7 +13,9 @@ use std::time::Duration;
 use crate::timing::{METADATA_INTERVAL_MAX, PARTITIONS_PER_PAGE};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LOG_DIRS_INTERVAL_MAX, LOG_END_INTERVAL, ReadScope};
+use tanist_model::failover::observation::{
+    LOG_DIRS_INTERVAL_MAX, LOG_END_OFFSET_INTERVAL, ReadScope,
+};
 
 /// The controller writes an empty record this often (`metadata.max.idle.interval.ms`, KIP-835).
 const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
@@ -52,7 +54,7 @@ const IDLE_ROUNDS_MAX: usize = 12;
 pub struct ReadSizes {
     /// For one answer to `DescribeTopicPartitions`.
     pub partitions_per_page: usize,
-    /// For one reading of a broker's log ends. It needs about 10 ms for the default.
+    /// For one reading of a broker's log end offsets. It needs about 10 ms for the default.
     pub idle_replicas_per_round: usize,
 }
 
@@ -68,7 +70,7 @@ impl Default for ReadSizes {
 /// What this node has reason to read, and until when.
 #[derive(Debug, Default)]
 pub(super) struct ReadSchedule {
-    metadata_log: Option<MetadataLogEnd>,
+    metadata_log: Option<MetadataLogEndOffset>,
     changed_at: Timestamp,
     cluster_read_at: Timestamp,
     cluster_watched_until: Timestamp,
@@ -79,7 +81,7 @@ pub(super) struct ReadSchedule {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct MetadataLogEnd {
+struct MetadataLogEndOffset {
     end: Offset,
     read_at: Timestamp,
     /// The next empty record cannot come before this time.
@@ -106,7 +108,7 @@ impl ReadSchedule {
             _ => self.note_change(now),
         }
 
-        self.metadata_log = Some(MetadataLogEnd {
+        self.metadata_log = Some(MetadataLogEndOffset {
             end,
             read_at: sent_at,
             next_no_op_at,
@@ -171,7 +173,7 @@ impl ReadSchedule {
         let before = self.busy_until.insert(id, now.plus(BUSY_FOR));
         if before.is_none_or(|until| until <= now) {
             self.woken_until
-                .insert(id.topic, now.plus(LOG_END_INTERVAL * 2));
+                .insert(id.topic, now.plus(LOG_END_OFFSET_INTERVAL * 2));
         }
     }
 
@@ -190,8 +192,8 @@ impl ReadSizes {
         u32::try_from(pages).unwrap_or(u32::MAX)
     }
 
-    /// Returns over how many readings of its log ends a broker with this many replicas spreads the
-    /// idle ones: at least one.
+    /// Returns over how many readings of its log end offsets a broker with this many replicas
+    /// spreads the idle ones: at least one.
     pub(super) fn rounds_for_idle_replicas(self, replicas: usize) -> usize {
         replicas
             .div_ceil(self.idle_replicas_per_round)

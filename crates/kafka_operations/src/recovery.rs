@@ -108,7 +108,7 @@ impl<N: Network> StepSender<N> {
             BTreeMap::new();
         for recovery in recoveries {
             // A broker that was down and answers pings again may have the best copy, whether or not
-            // it would tell its log end in time.
+            // it would tell its log end offset in time.
             let has_returned = recovery.missing.iter().any(|(broker, why)| {
                 *why != MissingCopy::NoAnswer && self.client.known.answers(*broker)
             });
@@ -118,26 +118,26 @@ impl<N: Network> StepSender<N> {
 
             let known = recovery
                 .copies()
-                .map(|known| (known.copy.broker, Some(known.copy.log_end)));
+                .map(|known| (known.copy.broker, Some(known.copy.log_end_offset)));
             let silent = recovery
                 .missing_because(MissingCopy::NoAnswer)
                 .map(|broker| (broker, None));
-            for (broker, log_end) in known.chain(silent) {
+            for (broker, log_end_offset) in known.chain(silent) {
                 planned
                     .entry(broker)
                     .or_default()
-                    .insert(recovery.partition, log_end);
+                    .insert(recovery.partition, log_end_offset);
             }
         }
 
         let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
         let checks = planned
             .into_iter()
-            .map(|(broker, log_ends)| self.check_logs_of(broker, log_ends, within));
+            .map(|(broker, log_end_offsets)| self.check_logs_of(broker, log_end_offsets, within));
         join_all(checks).await.into_iter().collect()
     }
 
-    /// A planned log end of `None` means that the replica has not answered.
+    /// A planned log end offset of `None` means that the replica has not answered.
     async fn check_logs_of(
         &self,
         broker: BrokerId,
@@ -148,12 +148,12 @@ impl<N: Network> StepSender<N> {
             hosted: planned.keys().copied().collect(),
             led: Vec::new(),
         };
-        let log_ends = match self
+        let log_end_offsets = match self
             .client
             .ask(broker, Purpose::Steps, request, within)
             .await
         {
-            Ok(Reply::Offsets(reading)) => reading.log_ends,
+            Ok(Reply::Offsets(reading)) => reading.log_end_offsets,
             _ if planned.values().all(Option::is_none) => return Ok(()),
             _ => {
                 let message = format!("{broker} did not confirm its copies in time");
@@ -162,7 +162,7 @@ impl<N: Network> StepSender<N> {
         };
 
         for (id, planned_end) in planned {
-            if log_ends.get(&id).map(|end| end.offset) != planned_end {
+            if log_end_offsets.get(&id).map(|end| end.offset) != planned_end {
                 return Err(ApplyError::Stale(StepRefusal::Stale));
             }
         }

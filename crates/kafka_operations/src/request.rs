@@ -30,8 +30,8 @@ pub enum Request {
     /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the
     /// active controller.
     Quorum,
-    /// Reads the log ends of the broker's replicas, and the high watermarks of partitions that it
-    /// leads.
+    /// Reads the log end offsets of the broker's replicas, and the high watermarks of partitions
+    /// that it leads.
     Offsets {
         hosted: Vec<PartitionId>,
         led: Vec<PartitionId>,
@@ -167,7 +167,7 @@ pub enum Reply {
 /// A replica's answer to [`Request::FetchEpochEnds`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchedEpochEnd {
-    /// Where the next epoch of the log begins, or the log end if there is none.
+    /// Where the next epoch of the log begins, or the log end offset if there is none.
     pub end: Offset,
     pub high_watermark: Offset,
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, PING_INTERVAL, ProbeError};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, PING_INTERVAL, ProbeError};
 
 /// How often each probe runs, and how long it waits for an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct PollIntervals {
     pub metadata: Duration,
     /// Between two requests for the brokers' metadata lag.
     pub quorum: Duration,
-    /// Between two requests for a broker's log ends.
+    /// Between two requests for a broker's log end offsets.
     pub offsets: Duration,
     /// Between two requests for reassignments, topic settings and log directories, but see
     /// [`PollIntervals::next_background`].
@@ -46,7 +46,7 @@ impl Default for PollIntervals {
             reconnect: Duration::from_millis(20),
             metadata: Duration::from_secs(1),
             quorum: Duration::from_millis(250),
-            offsets: LOG_END_INTERVAL,
+            offsets: LOG_END_OFFSET_INTERVAL,
             background: Duration::from_secs(30),
             new_connection: Duration::from_secs(30),
             request_timeout: Duration::from_secs(2),

@@ -32,9 +32,9 @@ use crate::failover::outcome::{
     FailoverStage, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
 };
 use crate::failover::plan::{
-    Action, Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge,
-    Move, Origin, OriginalAssignment, Plan, Precondition, Promotion, RecordsAtRisk, Score, Step,
-    StepCondition,
+    Action, Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice,
+    LogEndOffsetsAge, Move, Origin, OriginalAssignment, Plan, Precondition, Promotion,
+    RecordsAtRisk, Score, Step, StepCondition,
 };
 use crate::failover::review::{ProceedReason, ReviewOutcome};
 use crate::failover::ruling::{GuardRuling, Objection};
@@ -281,8 +281,8 @@ fn snapshot() -> Snapshot {
         metadata_sources: [].into(),
         metadata_scope: ReadScope::Cluster,
         loads: BTreeMap::new(),
-        log_ends: PerReplica::default(),
-        fresh_log_ends: PerReplica::default(),
+        log_end_offsets: PerReplica::default(),
+        fresh_log_end_offsets: PerReplica::default(),
         gaps: PerReplica::default(),
         unknown_gaps: Default::default(),
         records_in_per_sec: PerReplica::default(),
@@ -391,7 +391,7 @@ pub fn plan() -> Plan {
                 partitions: orders([0, 1, 2]),
                 chosen: Some(b(3)),
                 kafka_choice: Some(b(2)),
-                log_ends: Some(LogEndsAge::Fresh),
+                log_end_offsets: Some(LogEndOffsetsAge::Fresh),
                 records_given_up: 0,
                 candidates: vec![
                     candidate(3, score(Lag::WithinNoise, 100, 2)),
@@ -403,7 +403,7 @@ pub fn plan() -> Plan {
                 partitions: orders([7]),
                 chosen: Some(b(2)),
                 kafka_choice: Some(b(2)),
-                log_ends: Some(LogEndsAge::Fresh),
+                log_end_offsets: Some(LogEndOffsetsAge::Fresh),
                 records_given_up: 0,
                 candidates: vec![
                     candidate(2, score(Lag::WithinNoise, 300, 1)),
@@ -619,8 +619,8 @@ impl QuorumReading {
             controller: ControllerId(controller),
             controller_epoch: ControllerEpoch(controller),
             high_watermark: end,
-            controller_log_end: end,
-            log_ends: brokers,
+            controller_log_end_offset: end,
+            log_end_offsets: brokers,
             voters: BTreeMap::new(),
         }
     }

@@ -23,8 +23,8 @@ const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::
 /// The settings that answers depend on.
 #[derive(Debug, Clone, Copy)]
 pub struct AnswerSettings {
-    /// Older log ends do not count for the lag of a replica.
-    pub log_end_age_max: Duration,
+    /// Older log end offsets do not count for the lag of a replica.
+    pub log_end_offset_age_max: Duration,
     /// Partitions with fewer replicas are a risk.
     pub replicas_min: u32,
 }
@@ -74,22 +74,24 @@ impl Monitor {
         now: Timestamp,
         settings: AnswerSettings,
     ) -> OperatorResponse {
-        let log_end_age_max = settings.log_end_age_max;
+        let log_end_offset_age_max = settings.log_end_offset_age_max;
         match request {
             RequestBody::Impacts => OperatorResponse::Impacts(self.impacts(status, now)),
             RequestBody::Brokers => self
-                .brokers(&status.brokers, now, log_end_age_max)
+                .brokers(&status.brokers, now, log_end_offset_age_max)
                 .map_or(NO_METADATA, OperatorResponse::Brokers),
-            RequestBody::Partitions(query) => self.partitions(query, status, now, log_end_age_max),
+            RequestBody::Partitions(query) => {
+                self.partitions(query, status, now, log_end_offset_age_max)
+            }
             RequestBody::RestartCheck(check) => OperatorResponse::RestartCheck(self.restart_check(
                 *check,
                 status,
                 asked_at,
                 now,
-                log_end_age_max,
+                log_end_offset_age_max,
             )),
             RequestBody::RestartStatus => {
-                self.restart_status(status, asked_at, now, log_end_age_max)
+                self.restart_status(status, asked_at, now, log_end_offset_age_max)
             }
             RequestBody::Risks => self
                 .risks(status, now, settings)

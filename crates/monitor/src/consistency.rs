@@ -26,7 +26,7 @@ use tanist_observe::partition_health::FreshFailures;
 const BROKERS: i32 = 4;
 const NOW: Timestamp = Timestamp(100_000_000);
 const SETTINGS: AnswerSettings = AnswerSettings {
-    log_end_age_max: Duration::from_secs(12),
+    log_end_offset_age_max: Duration::from_secs(12),
     replicas_min: 3,
 };
 
@@ -114,7 +114,7 @@ proptest! {
             let target: BTreeSet<FailureTarget> = [FailureTarget::Broker(broker)].into();
             let forecast = crash_forecast(&monitor, &status, broker);
             let check = RestartCheck { broker, interruption: Interruption::Forbidden };
-            let restart = monitor.restart_check(check, &status, NOW, NOW, SETTINGS.log_end_age_max);
+            let restart = monitor.restart_check(check, &status, NOW, NOW, SETTINGS.log_end_offset_age_max);
             let stops = restart.reasons.iter().any(|reason| {
                 matches!(
                     reason,
@@ -158,7 +158,7 @@ proptest! {
             filter: PartitionFilter::default(),
             page: PartitionPage::After(None),
         };
-        let listed = monitor.partitions(&query, &status, NOW, SETTINGS.log_end_age_max);
+        let listed = monitor.partitions(&query, &status, NOW, SETTINGS.log_end_offset_age_max);
         if let OperatorResponse::Partitions(view) = listed {
             prop_assert_eq!(
                 u64::from(stopped),

@@ -9,7 +9,7 @@ use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact, Partitio
 use tanist_model::answer::status::{BrokerView, StatusView};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{Timestamp, millis};
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::kafka::lost_records::brokers_with_lost_records;
 use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_observe::partition_health::{Blame, FreshFailures, UnhealthyPartition};
@@ -24,8 +24,8 @@ const CALM_AFTER: Duration = Duration::from_secs(30);
 /// once.
 const KAFKA_NOTICES_WITHIN: Duration = Duration::from_secs(60);
 
-/// When partitions stopped accepting writes, according to Kafka's metadata and to the log ends of
-/// the followers.
+/// When partitions stopped accepting writes, according to Kafka's metadata and to the log end
+/// offsets of the followers.
 #[derive(Debug, Default)]
 pub(super) struct StoppedPartitions {
     /// `None` if a partition had stopped before this node read anything.
@@ -213,7 +213,7 @@ impl Monitor {
             if let Some(began_ms) = self.write_outages.began_wall_ms(&blamed)
                 && impact
                     .since_wall_ms
-                    .is_none_or(|own_ms| own_ms < began_ms + millis(LOG_END_INTERVAL))
+                    .is_none_or(|own_ms| own_ms < began_ms + millis(LOG_END_OFFSET_INTERVAL))
             {
                 impact.since_wall_ms = Some(began_ms);
             }

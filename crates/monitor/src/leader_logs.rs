@@ -1,7 +1,7 @@
 //! Remembers where the end of each leader's log was, to calculate how far followers and consumers
 //! are behind in time.
 //!
-//! The brokers are asked for their log ends one after the other. So a follower only lags for
+//! The brokers are asked for their log end offsets one after the other. So a follower only lags for
 //! certain if it lacks records that its leader had *before* the follower was asked.
 
 use std::collections::BTreeMap;
@@ -41,14 +41,14 @@ struct LogPosition {
 }
 
 impl LeaderLogs {
-    /// Notes the log ends of the partitions that the broker leads. `readings` must already contain
-    /// them.
+    /// Notes the log end offsets of the partitions that the broker leads. `readings` must already
+    /// contain them.
     pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings) {
         let Some(metadata) = readings.metadata() else {
             return;
         };
 
-        for (id, end) in &reading.log_ends {
+        for (id, end) in &reading.log_end_offsets {
             let Some(partition) = metadata
                 .partitions
                 .get(id)
@@ -74,7 +74,7 @@ impl LeaderLogs {
     }
 }
 
-/// Returns the lowest log end of all followers that have reported one.
+/// Returns the lowest log end offset of all followers that have reported one.
 fn slowest_follower(
     id: &PartitionId,
     partition: &Partition,
@@ -84,7 +84,7 @@ fn slowest_follower(
         .replicas
         .iter()
         .filter(|replica| partition.leader != Some(**replica));
-    let end = |broker: &BrokerId| Some(readings.log_ends.get(broker)?.get(id)?.0.offset);
+    let end = |broker: &BrokerId| Some(readings.log_end_offsets.get(broker)?.get(id)?.0.offset);
     followers.filter_map(end).min()
 }
 

@@ -19,11 +19,11 @@ impl MetadataLog {
     pub(super) fn note(&mut self, reading: &QuorumReading) {
         let before = self
             .last
-            .replace((reading.sent_at, reading.controller_log_end));
-        for (broker, end) in &reading.log_ends {
+            .replace((reading.sent_at, reading.controller_log_end_offset));
+        for (broker, end) in &reading.log_end_offsets {
             let ends = [self.last, before].into_iter().flatten();
             let reached = ends
-                .filter(|(_, log_end)| log_end <= end)
+                .filter(|(_, log_end_offset)| log_end_offset <= end)
                 .map(|(at, _)| at)
                 .max();
             let caught_up_at = self.caught_up_at.entry(*broker).or_insert(reading.sent_at);

@@ -13,7 +13,7 @@ use super::replication::problems;
 use tanist_model::answer::replication::{BrokerReplicasView, Lag, PartitionCounts};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
+use tanist_model::failover::observation::{LogDirState, LogEndOffset, ProbeError, ProbeKind};
 use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::per_replica::PerReplica;
 use tanist_observe::partition_health::FreshFailures;
@@ -66,15 +66,15 @@ pub struct ReplicationMetrics {
 #[derive(Debug)]
 pub struct TopicMetrics {
     pub metadata: Arc<ClusterMetadata>,
-    pub log_ends: PerReplica<LogEnd>,
+    pub log_end_offsets: PerReplica<LogEndOffset>,
 }
 
 impl Monitor {
-    /// Log ends that are older than `log_end_age_max` do not count for lags.
+    /// Log end offsets that are older than `log_end_offset_age_max` do not count for lags.
     pub fn metrics(
         &self,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
         replicas_min: u32,
     ) -> ClusterMetrics {
         let current = self.readings.metadata.as_ref();
@@ -97,7 +97,12 @@ impl Monitor {
         let reaches_controller = recent.and_then(|_| self.reaches_controller(now));
         ClusterMetrics {
             replication: recent.map(|current| {
-                self.replication_metrics(&current.metadata, now, log_end_age_max, replicas_min)
+                self.replication_metrics(
+                    &current.metadata,
+                    now,
+                    log_end_offset_age_max,
+                    replicas_min,
+                )
             }),
             changes: self.changes.clone(),
             response_times: self.response_times.clone(),
@@ -112,13 +117,13 @@ impl Monitor {
         }
     }
 
-    /// Returns the newest metadata and log ends, which other tasks can read without locking the
-    /// monitor.
+    /// Returns the newest metadata and log end offsets, which other tasks can read without locking
+    /// the monitor.
     pub fn topic_metrics(&self) -> Option<TopicMetrics> {
         let metadata = Arc::clone(&self.readings.metadata.as_ref()?.metadata);
         Some(TopicMetrics {
             metadata,
-            log_ends: self.readings.log_ends_since(Timestamp(0)),
+            log_end_offsets: self.readings.log_end_offsets_since(Timestamp(0)),
         })
     }
 
@@ -126,11 +131,11 @@ impl Monitor {
         &self,
         metadata: &ClusterMetadata,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
         replicas_min: u32,
     ) -> ReplicationMetrics {
         let brokers = self
-            .brokers(&[], now, log_end_age_max)
+            .brokers(&[], now, log_end_offset_age_max)
             .map(|view| view.brokers)
             .unwrap_or_default();
         let mut metrics = ReplicationMetrics {

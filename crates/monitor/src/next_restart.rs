@@ -31,7 +31,7 @@ impl Monitor {
         status: &StatusView,
         asked_at: Timestamp,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> OperatorResponse {
         // Without a majority, this node may know only an earlier state of the restart.
         if status.quorum == Quorum::Lost {
@@ -54,9 +54,16 @@ impl Monitor {
         let next = match self.readings.metadata() {
             _ if restart.status != RestartStatus::Running => None,
             Some(metadata) if self.has_metadata_since(asked_at) => Some(
-                self.unhealthy_part(&restart, metadata, status, now, log_end_age_max)
+                self.unhealthy_part(&restart, metadata, status, now, log_end_offset_age_max)
                     .unwrap_or_else(|| {
-                        self.next_step(&restart, metadata, status, asked_at, now, log_end_age_max)
+                        self.next_step(
+                            &restart,
+                            metadata,
+                            status,
+                            asked_at,
+                            now,
+                            log_end_offset_age_max,
+                        )
                     }),
             ),
             _ => return OperatorResponse::Refused(RequestRefusal::NoMetadata),
@@ -72,14 +79,14 @@ impl Monitor {
         metadata: &ClusterMetadata,
         status: &StatusView,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> Option<RestartNext> {
         let restarting = restart.in_phase(RestartPhase::is_restarting);
         if !restarting.is_empty() {
             return Some(RestartNext::WaitForReturn(restarting));
         }
 
-        let fresh = self.fresh_failures(status, now, log_end_age_max);
+        let fresh = self.fresh_failures(status, now, log_end_offset_age_max);
         let members = restart
             .processes
             .keys()
@@ -146,7 +153,7 @@ impl Monitor {
         status: &StatusView,
         asked_at: Timestamp,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> RestartNext {
         let next = self.next_processes(restart, metadata);
         let interruption = restart.options.interruption;
@@ -173,7 +180,7 @@ impl Monitor {
                         status,
                         asked_at,
                         now,
-                        log_end_age_max,
+                        log_end_offset_age_max,
                     );
 
                     if check.reasons.iter().any(interrupts) {

@@ -16,7 +16,7 @@ pub(super) struct Reassignments(BTreeMap<PartitionId, (CopyState, Timestamp)>);
 struct CopyState {
     replicas: Vec<BrokerId>,
     isr: BTreeSet<BrokerId>,
-    /// The log ends of the replicas that are not in sync.
+    /// The log end offsets of the replicas that are not in sync.
     copied: Vec<Option<u64>>,
 }
 
@@ -30,7 +30,7 @@ impl Reassignments {
             return self.0.clear();
         }
 
-        let log_ends = readings.log_ends_since(Timestamp(0));
+        let log_end_offsets = readings.log_end_offsets_since(Timestamp(0));
         self.0.retain(|id, _| partitions.contains_key(id));
         for id in partitions.keys() {
             let Some(partition) = current.metadata.partitions.get(id) else {
@@ -42,7 +42,7 @@ impl Reassignments {
                 .iter()
                 .filter(|broker| !partition.isr.contains(broker));
             let copied = behind
-                .map(|broker| log_ends.get(id, *broker).map(|end| end.offset.0))
+                .map(|broker| log_end_offsets.get(id, *broker).map(|end| end.offset.0))
                 .collect();
             let state = CopyState {
                 replicas: partition.replicas.clone(),

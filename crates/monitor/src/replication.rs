@@ -47,21 +47,22 @@ struct PartitionRow<'a> {
 /// Calculates lags at one moment.
 pub(super) struct LagReader<'a> {
     monitor: &'a Monitor,
-    /// Older log ends do not count.
+    /// Older log end offsets do not count.
     oldest: Timestamp,
 }
 
 impl Monitor {
     /// Returns all brokers with their replicas. `observed` is how the nodes see them: they notice
-    /// failures earlier than Kafka. Log ends that are older than `log_end_age_max` do not count.
+    /// failures earlier than Kafka. Log end offsets that are older than `log_end_offset_age_max` do
+    /// not count.
     pub fn brokers(
         &self,
         observed: &[BrokerView],
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> Option<BrokersView> {
         let current = self.readings.metadata.as_ref()?;
-        let lags = self.lags(now, log_end_age_max);
+        let lags = self.lags(now, log_end_offset_age_max);
         let mut out_of_sync: BTreeMap<BrokerId, u32> = BTreeMap::new();
         let mut slowest: BTreeMap<BrokerId, (Lag, &PartitionId)> = BTreeMap::new();
         for (id, partition) in &current.metadata.partitions {
@@ -126,13 +127,13 @@ impl Monitor {
         })
     }
 
-    /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
+    /// Lists partitions. Log end offsets that are older than `log_end_offset_age_max` do not count.
     pub fn partitions(
         &self,
         query: &PartitionQuery,
         status: &StatusView,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> OperatorResponse {
         let Some(current) = &self.readings.metadata else {
             return OperatorResponse::Refused(RequestRefusal::NoMetadata);
@@ -152,7 +153,7 @@ impl Monitor {
             });
         }
 
-        let lags = self.lags(now, log_end_age_max);
+        let lags = self.lags(now, log_end_offset_age_max);
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         let metadata = current.metadata.as_ref();
         let stopping = match query
@@ -164,7 +165,7 @@ impl Monitor {
             None => None,
             Some(Ok(brokers)) => {
                 let forecast = self
-                    .fresh_failures(status, now, log_end_age_max)
+                    .fresh_failures(status, now, log_end_offset_age_max)
                     .forecast(metadata, &brokers);
                 Some(
                     forecast
@@ -240,10 +241,10 @@ impl Monitor {
         OperatorResponse::Partitions(Box::new(view))
     }
 
-    pub(super) fn lags(&self, now: Timestamp, log_end_age_max: Duration) -> LagReader<'_> {
+    pub(super) fn lags(&self, now: Timestamp, log_end_offset_age_max: Duration) -> LagReader<'_> {
         LagReader {
             monitor: self,
-            oldest: now.minus(log_end_age_max),
+            oldest: now.minus(log_end_offset_age_max),
         }
     }
 }
@@ -384,7 +385,7 @@ impl<'a> PartitionRow<'a> {
 
 impl LagReader<'_> {
     /// Returns the lag of a follower. `None` for a leader, and if the broker has not reported its
-    /// log end recently.
+    /// log end offset recently.
     pub(super) fn of(
         &self,
         id: &PartitionId,
@@ -397,18 +398,18 @@ impl LagReader<'_> {
         let (end, at) = self
             .monitor
             .readings
-            .log_ends
+            .log_end_offsets
             .get(&replica)?
             .get(id)
             .filter(|(_, at)| self.oldest <= *at)?;
         Some(self.monitor.leader_logs.lag(id, end.offset, at))
     }
 
-    /// Returns whether the broker has reported log ends recently.
+    /// Returns whether the broker has reported log end offsets recently.
     fn is_known(&self, broker: BrokerId) -> bool {
         self.monitor
             .readings
-            .log_ends
+            .log_end_offsets
             .get(&broker)
             .is_some_and(|own| !own.since(self.oldest).is_empty())
     }
@@ -504,7 +505,7 @@ mod tests {
     use super::*;
     use crate::tests::monitor_at;
     use tanist_model::basics::ids::Offset;
-    use tanist_model::failover::observation::{Fact, LogEnd, Observation, OffsetsReading};
+    use tanist_model::failover::observation::{Fact, LogEndOffset, Observation, OffsetsReading};
 
     const AGE_MAX: Duration = Duration::from_secs(12);
 
@@ -514,8 +515,8 @@ mod tests {
         Timestamp(1_000_000 * seconds)
     }
 
-    /// Reads the log ends of all replicas of a broker.
-    fn read_log_ends(
+    /// Reads the log end offsets of all replicas of a broker.
+    fn read_log_end_offsets(
         monitor: &mut Monitor,
         broker: i32,
         seconds: u64,
@@ -527,11 +528,11 @@ mod tests {
             .partitions
             .iter()
             .filter(|(_, partition)| partition.replicas.contains(&broker));
-        let log_ends = hosted
+        let log_end_offsets = hosted
             .map(|(id, _)| {
                 (
                     *id,
-                    LogEnd {
+                    LogEndOffset {
                         offset: Offset(end(id)),
                         leader_epoch: None,
                     },
@@ -542,7 +543,7 @@ mod tests {
         let reading = OffsetsReading {
             broker,
             sent_at: at(seconds),
-            log_ends,
+            log_end_offsets,
             high_watermarks: BTreeMap::new(),
             withheld: [].into(),
         };
@@ -580,8 +581,8 @@ mod tests {
         );
         let mut monitor = monitor_at(at(100), &text);
         for seconds in (100..=130).step_by(5) {
-            read_log_ends(&mut monitor, 1, seconds, |_| 10 * seconds);
-            read_log_ends(&mut monitor, 2, seconds, |id| {
+            read_log_end_offsets(&mut monitor, 1, seconds, |_| 10 * seconds);
+            read_log_end_offsets(&mut monitor, 2, seconds, |id| {
                 if id.number == 0 { 1000 } else { 10 * seconds }
             });
         }
@@ -761,7 +762,7 @@ mod tests {
         let later = monitor.brokers(&[], at(143), AGE_MAX).unwrap();
         assert!(
             later.brokers.iter().all(|broker| broker.lag.is_none()),
-            "the log ends are too old"
+            "the log end offsets are too old"
         );
     }
 

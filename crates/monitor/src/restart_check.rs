@@ -49,15 +49,15 @@ impl Monitor {
     /// Returns whether the broker may be restarted now, and if not, why.
     ///
     /// `status` contributes what Tanist itself is doing, and which brokers it cannot reach. The
-    /// metadata must be from after the question. Log ends that are older than `log_end_age_max` do
-    /// not count.
+    /// metadata must be from after the question. Log end offsets that are older than
+    /// `log_end_offset_age_max` do not count.
     pub fn restart_check(
         &self,
         check: RestartCheck,
         status: &StatusView,
         asked_at: Timestamp,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> RestartCheckView {
         let broker = check.broker;
         let no = |reason| RestartCheckView {
@@ -90,8 +90,13 @@ impl Monitor {
             });
         };
 
-        let fresh = self.fresh_failures(status, now, log_end_age_max);
-        let effect = restart_effect(broker, metadata, &fresh, &self.lags(now, log_end_age_max));
+        let fresh = self.fresh_failures(status, now, log_end_offset_age_max);
+        let effect = restart_effect(
+            broker,
+            metadata,
+            &fresh,
+            &self.lags(now, log_end_offset_age_max),
+        );
         let relieved = effect.relieved.clone();
         let mut reasons = effect.into_objections(check.interruption);
         let is_down = matches!(
@@ -163,15 +168,16 @@ impl Monitor {
     }
 
     /// Returns the failures that Kafka's metadata may not show yet. Followers in the ISR that lag
-    /// count as not copying. Log ends that are older than `log_end_age_max` do not count.
+    /// count as not copying. Log end offsets that are older than `log_end_offset_age_max` do not
+    /// count.
     pub fn fresh_failures(
         &self,
         status: &StatusView,
         now: Timestamp,
-        log_end_age_max: Duration,
+        log_end_offset_age_max: Duration,
     ) -> FreshFailures {
         let mut fresh = FreshFailures::of(&status.brokers, &self.readings);
-        let lags = self.lags(now, log_end_age_max);
+        let lags = self.lags(now, log_end_offset_age_max);
         for (id, partition) in self
             .readings
             .metadata
@@ -381,7 +387,7 @@ mod tests {
     use tanist_model::answer::status::BrokerView;
     use tanist_model::basics::ids::{ChangeId, IncidentId, Offset};
     use tanist_model::change::request::ChangeRequest;
-    use tanist_model::failover::observation::{Fact, LogEnd, Observation, QuorumReading};
+    use tanist_model::failover::observation::{Fact, LogEndOffset, Observation, QuorumReading};
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
     const AT: Timestamp = Timestamp(100_000_000);
@@ -390,16 +396,16 @@ mod tests {
         monitor_at(AT, &format!("{BROKERS}{partitions}"))
     }
 
-    fn note_log_end(monitor: &mut Monitor, seconds: u64, broker: i32, offset: u64) {
-        let log_ends = [(
+    fn note_log_end_offset(monitor: &mut Monitor, seconds: u64, broker: i32, offset: u64) {
+        let log_end_offsets = [(
             partition(0),
-            LogEnd {
+            LogEndOffset {
                 offset: Offset(offset),
                 leader_epoch: None,
             },
         )]
         .into();
-        let reading = offsets_reading(broker, Timestamp(seconds * 1_000_000), log_ends);
+        let reading = offsets_reading(broker, Timestamp(seconds * 1_000_000), log_end_offsets);
         monitor.note(&Observation {
             at: AT,
             fact: Fact::Offsets(reading),
@@ -482,11 +488,11 @@ mod tests {
             (97, 2, 100),
             (97, 3, 100),
         ] {
-            note_log_end(&mut monitor, seconds, broker, offset);
+            note_log_end_offset(&mut monitor, seconds, broker, offset);
         }
 
         for (seconds, broker, offset) in [(99, 1, 1900), (100, 2, 100), (100, 3, 100)] {
-            note_log_end(&mut monitor, seconds, broker, offset);
+            note_log_end_offset(&mut monitor, seconds, broker, offset);
         }
 
         let check = RestartCheck {
@@ -548,7 +554,7 @@ mod tests {
             (95, 1, 400),
             (96, 3, 150),
         ] {
-            note_log_end(&mut lagging, seconds, broker, offset);
+            note_log_end_offset(&mut lagging, seconds, broker, offset);
         }
 
         let found = objections(&lagging, &StatusView::empty(), Interruption::Forbidden);

@@ -54,7 +54,7 @@ impl Monitor {
     ) -> Option<RisksView> {
         let current = self.readings.metadata.as_ref()?;
         let metadata = current.metadata.as_ref();
-        let fresh = self.fresh_failures(status, now, settings.log_end_age_max);
+        let fresh = self.fresh_failures(status, now, settings.log_end_offset_age_max);
         let by_rack = rack_forecasts(metadata, &fresh);
         let mut risks = partition_risks(metadata, &fresh, settings.replicas_min);
         risks.extend(brokers_without_rack(metadata).map(|brokers| Risk::NoRack { brokers }));

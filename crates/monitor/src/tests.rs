@@ -18,7 +18,7 @@ use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading,
+    Fact, LogDirState, LogEndOffset, Observation, ProbeError, ProbeKind, QuorumReading,
 };
 use tanist_model::kafka::login::CertificateExpiry;
 use tanist_model::kafka::metadata::OngoingReassignment;
@@ -54,7 +54,7 @@ fn risks(monitor: &Monitor, now: Timestamp, replicas_min: u32) -> RisksView {
             &StatusView::empty(),
             now,
             AnswerSettings {
-                log_end_age_max: MINUTE,
+                log_end_offset_age_max: MINUTE,
                 replicas_min,
             },
         )
@@ -501,11 +501,11 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
     // minutes.
     for minute in 0..=20 {
         let at = START.plus(MINUTE * minute);
-        let end = |offset: u32| LogEnd {
+        let end = |offset: u32| LogEndOffset {
             offset: Offset(offset.into()),
             leader_epoch: Some(LeaderEpoch(7)),
         };
-        let log_ends = [
+        let log_end_offsets = [
             (partition(0), end(100 * minute)),
             (partition(1), end(100 * minute.min(5))),
         ]
@@ -514,7 +514,7 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
         note(
             &mut monitor,
             at,
-            Fact::Offsets(offsets_reading(3, at, log_ends)),
+            Fact::Offsets(offsets_reading(3, at, log_end_offsets)),
         );
         note(
             &mut monitor,

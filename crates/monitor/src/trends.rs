@@ -63,8 +63,13 @@ struct Series {
 
 impl Monitor {
     /// Adds the present values of the brokers. Call this at least once for each point.
-    pub fn sample_brokers(&mut self, now: Timestamp, wall_ms: u64, log_end_age_max: Duration) {
-        let Some(view) = self.brokers(&[], now, log_end_age_max) else {
+    pub fn sample_brokers(
+        &mut self,
+        now: Timestamp,
+        wall_ms: u64,
+        log_end_offset_age_max: Duration,
+    ) {
+        let Some(view) = self.brokers(&[], now, log_end_offset_age_max) else {
             return;
         };
 

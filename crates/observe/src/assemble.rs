@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::readings::{BrokerLogEnds, Readings, per_replica};
+use super::readings::{BrokerLogEndOffsets, Readings, per_replica};
 use tanist_failover::detect::BrokerHealth;
 use tanist_failover::policy::{METADATA_LAG_AGE_MAX, Policy};
 use tanist_failover::timing::COPIED_WITHIN;
@@ -19,7 +19,7 @@ use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::{
-    BrokerObservation, LOG_END_INTERVAL, LogEnd, ProbeError, ProbeKind, Report,
+    BrokerObservation, LOG_END_OFFSET_INTERVAL, LogEndOffset, ProbeError, ProbeKind, Report,
 };
 use tanist_model::failover::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
@@ -41,8 +41,8 @@ pub struct SnapshotInputs<'a> {
     /// The latest report of each node, with the time of its arrival.
     pub reports: &'a BTreeMap<NodeId, (Timestamp, &'a Report)>,
     pub readings: &'a Readings,
-    /// See [`Snapshot::fresh_log_ends`]. Only the Raft leader has any.
-    pub fresh_log_ends: &'a PerReplica<LogEnd>,
+    /// See [`Snapshot::fresh_log_end_offsets`]. Only the Raft leader has any.
+    pub fresh_log_end_offsets: &'a PerReplica<LogEndOffset>,
     pub constraints: &'a ActiveConstraints,
 }
 
@@ -87,11 +87,12 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
             .map(|current| current.scope.clone())
             .unwrap_or_default(),
         loads: loads(readings),
-        log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
-        fresh_log_ends: inputs.fresh_log_ends.clone(),
-        gaps: readings.gaps(inputs.fresh_log_ends),
+        log_end_offsets: readings
+            .log_end_offsets_since(inputs.now.minus(policy.limits.log_end_offset_age_max)),
+        fresh_log_end_offsets: inputs.fresh_log_end_offsets.clone(),
+        gaps: readings.gaps(inputs.fresh_log_end_offsets),
         unknown_gaps: PartitionSet::default(),
-        records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
+        records_in_per_sec: per_replica(&readings.log_end_offsets, BrokerLogEndOffsets::rates),
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
         transaction_log_bytes: transaction_log_bytes(readings),
         reassigning: readings.moving_partitions(),
@@ -143,8 +144,8 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
         let silent_for = votes::last_success_sent_ago(leader, snapshot, policy).unwrap_or_default();
         let oldest = inputs
             .now
-            .minus(silent_for + LOG_END_INTERVAL + COPIED_WITHIN);
-        let log_ends = readings.log_ends.get(&leader);
+            .minus(silent_for + LOG_END_OFFSET_INTERVAL + COPIED_WITHIN);
+        let log_end_offsets = readings.log_end_offsets.get(&leader);
 
         let mut behind = Vec::new();
         let mut excess_records: u64 = 0;
@@ -154,8 +155,8 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
             }
 
             // After its restart, this node has no reading of a leader that it cannot reach.
-            let lacks_reading =
-                log_ends.is_none_or(|known| may_only_pause && known.counted_until(id) < oldest);
+            let lacks_reading = log_end_offsets
+                .is_none_or(|known| may_only_pause && known.counted_until(id) < oldest);
             if has_unread_writes || lacks_reading {
                 unknown.push(*id);
                 continue;
@@ -189,9 +190,9 @@ fn gaps_without_logs(
     inputs: &SnapshotInputs<'_>,
     policy: &Policy,
 ) -> Vec<(PartitionId, BrokerId, Gap)> {
-    let oldest = inputs.now.minus(policy.limits.log_end_age_max);
+    let oldest = inputs.now.minus(policy.limits.log_end_offset_age_max);
     let mut gaps = Vec::new();
-    for (&leader, logs) in &inputs.readings.log_ends {
+    for (&leader, logs) in &inputs.readings.log_end_offsets {
         if votes::gray_failure(leader, snapshot, policy).is_none() {
             continue;
         }
@@ -442,17 +443,21 @@ fn missing(
         missing.insert(MissingData::ClusterMetadata);
     }
 
-    let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
+    let answered: BTreeSet<BrokerId> = snapshot.log_end_offsets.brokers().collect();
     for broker in snapshot.metadata.brokers.keys() {
         let holds = snapshot
             .loads
             .get(broker)
             .is_some_and(|load| load.replicas > 0);
-        let awaits_first_round = inputs.readings.log_ends.get(broker).is_some_and(|known| {
-            known.was_empty_since(inputs.now.minus(LOG_END_INTERVAL + COPIED_WITHIN))
-        });
+        let awaits_first_round = inputs
+            .readings
+            .log_end_offsets
+            .get(broker)
+            .is_some_and(|known| {
+                known.was_empty_since(inputs.now.minus(LOG_END_OFFSET_INTERVAL + COPIED_WITHIN))
+            });
         if holds && !answered.contains(broker) && !awaits_first_round {
-            missing.insert(MissingData::LogEnds(*broker));
+            missing.insert(MissingData::LogEndOffsets(*broker));
         }
     }
 

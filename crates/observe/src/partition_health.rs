@@ -73,7 +73,7 @@ pub struct ReplicationCulprits {
 }
 
 impl FreshFailures {
-    /// Collects the troubles of these brokers, and what the log ends show about replication.
+    /// Collects the troubles of these brokers, and what the log end offsets show about replication.
     pub fn of<'a>(brokers: impl IntoIterator<Item = &'a BrokerView>, readings: &Readings) -> Self {
         let troubles = brokers
             .into_iter()

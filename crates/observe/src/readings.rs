@@ -6,7 +6,7 @@ mod daily_traffic;
 mod disks;
 mod last_isrs;
 mod log_dirs;
-mod log_ends;
+mod log_end_offsets;
 mod lost_records;
 mod stuck;
 mod throttles;
@@ -33,9 +33,9 @@ use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
-    BrokerSettings, CopiesReading, Fact, LOG_END_INTERVAL, LogDirsReading, LogEnd, MetadataReading,
-    Observation, OffsetsReading, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope,
-    TopicSettings,
+    BrokerSettings, CopiesReading, Fact, LOG_END_OFFSET_INTERVAL, LogDirsReading, LogEndOffset,
+    MetadataReading, Observation, OffsetsReading, ProbeError, ProbeKind, ProbeRequest,
+    QuorumReading, ReadScope, TopicSettings,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
 use tanist_model::kafka::hidden::HiddenPartitions;
@@ -51,8 +51,8 @@ pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
 pub use self::last_isrs::LastIsrs;
 pub use self::log_dirs::BrokerLogDirs;
-pub(super) use self::log_ends::ReplicaLogEnd;
-pub use self::log_ends::{BrokerLogEnds, IDLE_AFTER};
+pub(super) use self::log_end_offsets::ReplicaLogEndOffset;
+pub use self::log_end_offsets::{BrokerLogEndOffsets, IDLE_AFTER};
 pub(super) use self::waiting_writes::UncopiedRecords;
 pub use self::waiting_writes::WaitingPartition;
 
@@ -69,7 +69,7 @@ const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
 pub struct Readings {
     /// The newest metadata. For each partition, the highest leader epoch so far counts.
     pub metadata: Option<CurrentMetadata>,
-    pub log_ends: BTreeMap<BrokerId, BrokerLogEnds>,
+    pub log_end_offsets: BTreeMap<BrokerId, BrokerLogEndOffsets>,
     /// The replicas of partitions without a leader.
     pub copies: BTreeMap<BrokerId, CopiesReading>,
     pub last_isrs: LastIsrs,
@@ -148,9 +148,9 @@ impl Readings {
             .map(|current| current.metadata.as_ref())
     }
 
-    /// Returns the log ends of all brokers that were requested at `oldest` or later.
-    pub fn log_ends_since(&self, oldest: Timestamp) -> PerReplica<LogEnd> {
-        per_replica(&self.log_ends, |own| own.since(oldest))
+    /// Returns the log end offsets of all brokers that were requested at `oldest` or later.
+    pub fn log_end_offsets_since(&self, oldest: Timestamp) -> PerReplica<LogEndOffset> {
+        per_replica(&self.log_end_offsets, |own| own.since(oldest))
     }
 
     /// Returns the last high watermark that this node has read of a partition, also if it has no
@@ -167,7 +167,7 @@ impl Readings {
             partition,
             LeaderEpochEnd {
                 epoch,
-                end: copy.log_end,
+                end: copy.log_end_offset,
             },
         )
     }
@@ -311,7 +311,7 @@ impl Readings {
             | Fact::Connection { .. }
             | Fact::NewConnection { .. }
             | Fact::Forwarded { .. }
-            | Fact::FreshLogEnds(_)
+            | Fact::FreshLogEndOffsets(_)
             | Fact::LateAnswer(_)
             | Fact::LocalHealth(_) => {}
         }
@@ -360,7 +360,8 @@ impl Readings {
 
         self.note_elections(&metadata);
         self.note_inherited_waits(&metadata, confirmed_at);
-        self.log_ends.retain(|broker, _| loads.contains_key(broker));
+        self.log_end_offsets
+            .retain(|broker, _| loads.contains_key(broker));
         self.copies.retain(|broker, _| loads.contains_key(broker));
         for (leader, writes) in &mut self.waiting_writes {
             writes.retain_led(*leader, &metadata);
@@ -517,7 +518,7 @@ impl Readings {
             .remove(&(ProbeKind::Offsets, reading.broker));
 
         self.note_lost_records(reading);
-        self.note_log_ends(reading);
+        self.note_log_end_offsets(reading);
         self.note_replication(reading, true);
     }
 
@@ -549,10 +550,10 @@ impl Readings {
         })
     }
 
-    /// Stores the log ends of a broker, and forgets those of replicas that it no longer has.
-    fn note_log_ends(&mut self, reading: &OffsetsReading) {
-        let log_ends = self.log_ends.entry(reading.broker).or_default();
-        log_ends.note(reading);
+    /// Stores the log end offsets of a broker, and forgets those of replicas that it no longer has.
+    fn note_log_end_offsets(&mut self, reading: &OffsetsReading) {
+        let log_end_offsets = self.log_end_offsets.entry(reading.broker).or_default();
+        log_end_offsets.note(reading);
 
         let Some(current) = &self.metadata else {
             return;
@@ -561,15 +562,15 @@ impl Readings {
             .loads
             .get(&reading.broker)
             .map_or(0, |load| load.replicas);
-        if log_ends.len() > usize::try_from(replicas).unwrap_or(usize::MAX) {
-            log_ends.retain_replicas(reading.broker, &current.metadata);
+        if log_end_offsets.len() > usize::try_from(replicas).unwrap_or(usize::MAX) {
+            log_end_offsets.retain_replicas(reading.broker, &current.metadata);
         }
     }
 
     fn note_sample(&mut self, reading: &OffsetsReading) {
         self.broker_probe_errors
             .remove(&(ProbeKind::Offsets, reading.broker));
-        self.log_ends
+        self.log_end_offsets
             .entry(reading.broker)
             .or_default()
             .note(reading);
@@ -582,7 +583,7 @@ impl Readings {
         writes.note(reading, self, is_regular);
         self.waiting_writes.insert(broker, writes);
         for (leader, writes) in &mut self.waiting_writes {
-            writes.measure_lags(*leader, &self.log_ends);
+            writes.measure_lags(*leader, &self.log_end_offsets);
         }
 
         self.note_progress(reading);
@@ -598,13 +599,17 @@ impl Readings {
             .flat_map(|(leader, writes)| writes.uncopied(*leader))
     }
 
-    /// Returns the last log end of a replica, and when it was requested.
-    pub fn log_end(&self, id: &PartitionId, broker: BrokerId) -> Option<(LogEnd, Timestamp)> {
-        self.log_ends.get(&broker)?.get(id)
+    /// Returns the last log end offset of a replica, and when it was requested.
+    pub fn log_end_offset(
+        &self,
+        id: &PartitionId,
+        broker: BrokerId,
+    ) -> Option<(LogEndOffset, Timestamp)> {
+        self.log_end_offsets.get(&broker)?.get(id)
     }
 
     /// Returns what in-sync followers lack. `fresh` has further readings of them.
-    pub fn gaps(&self, fresh: &PerReplica<LogEnd>) -> PerReplica<Gap> {
+    pub fn gaps(&self, fresh: &PerReplica<LogEndOffset>) -> PerReplica<Gap> {
         let Some(metadata) = self.metadata() else {
             return PerReplica::default();
         };
@@ -617,7 +622,7 @@ impl Readings {
                     _ => continue,
                 };
                 for &follower in partition.isr.iter().filter(|member| **member != leader) {
-                    let regular = self.log_end(&id, follower).map(|(end, _)| end);
+                    let regular = self.log_end_offset(&id, follower).map(|(end, _)| end);
                     let newest = regular
                         .into_iter()
                         .chain(fresh.get(&id, follower))
@@ -652,7 +657,11 @@ impl Readings {
         };
 
         let mut logs = Vec::new();
-        for &follower in self.log_ends.keys().filter(|broker| **broker != leader) {
+        for &follower in self
+            .log_end_offsets
+            .keys()
+            .filter(|broker| **broker != leader)
+        {
             logs.extend(self.replicas_of(follower).filter(|log| {
                 let topic = metadata.topics.get(&log.id.topic);
                 let is_copied = metadata.partitions.get(&log.id).is_some_and(|partition| {
@@ -667,18 +676,21 @@ impl Readings {
         };
         let has_grown = logs.iter().any(|log| {
             log.growth.grew_after.is_some()
-                && read_at.since(log.growth.still_since) < LOG_END_INTERVAL
+                && read_at.since(log.growth.still_since) < LOG_END_OFFSET_INTERVAL
         });
 
         !has_grown && busy_until.is_none_or(|at| logs.iter().any(|log| log.was_busy_until(at)))
     }
 
     /// Returns the newest reading of each replica of a broker.
-    pub(super) fn replicas_of(&self, broker: BrokerId) -> impl Iterator<Item = ReplicaLogEnd> {
-        self.log_ends
+    pub(super) fn replicas_of(
+        &self,
+        broker: BrokerId,
+    ) -> impl Iterator<Item = ReplicaLogEndOffset> {
+        self.log_end_offsets
             .get(&broker)
             .into_iter()
-            .flat_map(BrokerLogEnds::replicas)
+            .flat_map(BrokerLogEndOffsets::replicas)
     }
 
     /// Returns the partitions that a broker has copied from their present leader after this time,

@@ -160,7 +160,7 @@ impl BrokerTracker {
             }
             Fact::LogDirs(_)
             | Fact::Sample(_)
-            | Fact::FreshLogEnds(_)
+            | Fact::FreshLogEndOffsets(_)
             | Fact::Copies(_)
             | Fact::Forwarded { .. }
             | Fact::Reassignments { .. }
@@ -544,7 +544,7 @@ impl BrokerTracker {
             .is_some_and(|until| until >= time)
     }
 
-    /// Returns the newest metadata, log ends and settings that this node has read.
+    /// Returns the newest metadata, log end offsets and settings that this node has read.
     pub fn readings(&self) -> &Readings {
         &self.readings
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use tanist_model::basics::ids::{NodeId, PartitionId};
-use tanist_model::failover::plan::{Candidate, LeaderChoice, LogEndsAge, Plan, PlanDigest, Step};
+use tanist_model::failover::plan::{
+    Candidate, LeaderChoice, LogEndOffsetsAge, Plan, PlanDigest, Step,
+};
 use tanist_model::failover::snapshot::Snapshot;
 
 use super::kafka_requests::{SentRequest, new_leaders};
@@ -33,7 +35,9 @@ impl Checks {
 
         let truth = scene.kafka.truth();
         for choice in &plan.choices {
-            let (Some(chosen), Some(LogEndsAge::Fresh)) = (choice.chosen, choice.log_ends) else {
+            let (Some(chosen), Some(LogEndOffsetsAge::Fresh)) =
+                (choice.chosen, choice.log_end_offsets)
+            else {
                 continue;
             };
 

@@ -30,7 +30,7 @@ const EARLIER_TRAFFIC_WITHIN_S: u64 = 40;
 /// Tanist cannot know the records of this time before a step.
 const UNSEEN_BEFORE_STEP: Duration = Duration::from_secs(1);
 
-/// Nor those of this time before it has lost a leader, because it reads log ends every 5 s.
+/// Nor those of this time before it has lost a leader, because it reads log end offsets every 5 s.
 const UNSEEN_BEFORE_FAULT: Duration = Duration::from_secs(6);
 
 /// But it knows a lag that has lasted for two such readings, and must expect that it goes on.
@@ -340,7 +340,7 @@ fn is_gone(scene: Scene<'_>, leader: BrokerId) -> bool {
     !truth.has_process(leader) || (is_cut_off && !hangs)
 }
 
-/// Returns since when a fault keeps Tanist from reading a broker's log ends.
+/// Returns since when a fault keeps Tanist from reading a broker's log end offsets.
 fn lost_at(scene: Scene<'_>, broker: BrokerId) -> Option<Timestamp> {
     scene
         .fault_history

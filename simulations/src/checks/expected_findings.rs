@@ -209,7 +209,7 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
 }
 
 /// After the lag in the metadata log has lasted for 2 s, the nodes have two samples of the log
-/// ends.
+/// end offsets.
 const DISK_STALLED: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 6000)];
 const DISK_STALLED_LATE: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 11_000)];
 

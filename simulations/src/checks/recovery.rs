@@ -209,7 +209,7 @@ mod tests {
             broker: BrokerId(broker),
             last_epoch: None,
             last_epoch_start: Offset(0),
-            log_end: Offset(0),
+            log_end_offset: Offset(0),
             high_watermark: Offset(0),
             open_transactions: None,
         };

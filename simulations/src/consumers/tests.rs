@@ -32,8 +32,8 @@ fn test_cluster(version: Version, set: impl Fn(&mut Settings)) -> TestCluster {
 }
 
 impl TestCluster {
-    /// Lets time pass. The simulated cluster computes its log ends only when they are read, so read
-    /// them once a second.
+    /// Lets time pass. The simulated cluster computes its log end offsets only when they are read,
+    /// so read them once a second.
     fn run(&mut self, seconds: u64) {
         for _ in 0..seconds {
             for broker in [1, 2, 3].map(BrokerId) {

@@ -63,9 +63,9 @@ impl Kafka {
             controller_active_since: spec.start,
             election_scheduled: false,
             registrations: BTreeMap::new(),
-            metadata_log_end: INITIAL_METADATA_RECORDS,
+            metadata_log_end_offset: INITIAL_METADATA_RECORDS,
             metadata_log_growth: VecDeque::new(),
-            metadata_log_end_before: INITIAL_METADATA_RECORDS,
+            metadata_log_end_offset_before: INITIAL_METADATA_RECORDS,
             brokers: BTreeMap::new(),
             catalogue: Catalogue::default(),
             partitions: Vec::new(),
@@ -97,23 +97,23 @@ impl Kafka {
         spec.topics
             .iter()
             .for_each(|topic| kafka.add_initial_topic(topic));
-        kafka.metadata_log_end_before = kafka.metadata_log_end;
+        kafka.metadata_log_end_offset_before = kafka.metadata_log_end_offset;
         kafka
             .brokers
             .values_mut()
-            .for_each(|broker| broker.metadata_read_to = kafka.metadata_log_end);
+            .for_each(|broker| broker.metadata_read_to = kafka.metadata_log_end_offset);
 
         kafka.schedule_controller_tasks();
         kafka
     }
 
     fn add_initial_broker(&mut self, spec: &BrokerSpec, phases: &mut SimRng) {
-        self.metadata_log_end = self.metadata_log_end.saturating_add(2);
+        self.metadata_log_end_offset = self.metadata_log_end_offset.saturating_add(2);
         self.last_incarnation = self.last_incarnation.saturating_add(1);
         let incarnation = IncarnationId(self.last_incarnation);
-        let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
+        let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end_offset).unwrap_or(i64::MAX));
         let last_heartbeat = self.now;
-        let metadata_read_to = self.metadata_log_end;
+        let metadata_read_to = self.metadata_log_end_offset;
         let registered = BrokerRegistration {
             epoch,
             incarnation,
@@ -179,8 +179,8 @@ impl Kafka {
                 assign_round_robin(&brokers, *partitions, *factor)
             }
         };
-        self.metadata_log_end = self
-            .metadata_log_end
+        self.metadata_log_end_offset = self
+            .metadata_log_end_offset
             .saturating_add(u64::try_from(lists.len()).unwrap_or(0))
             .saturating_add(1);
 

@@ -112,18 +112,18 @@ impl Kafka {
     }
 
     pub(super) fn grow_metadata_log(&mut self, records: u64) {
-        self.metadata_log_end = self.metadata_log_end.saturating_add(records);
+        self.metadata_log_end_offset = self.metadata_log_end_offset.saturating_add(records);
         self.metadata_log_growth
-            .push_back((self.now, self.metadata_log_end));
+            .push_back((self.now, self.metadata_log_end_offset));
         while self
             .metadata_log_growth
             .front()
             .is_some_and(|(at, _)| at.plus(timing::GROWTH_KEPT_FOR) < self.now)
         {
-            self.metadata_log_end_before = self
+            self.metadata_log_end_offset_before = self
                 .metadata_log_growth
                 .pop_front()
-                .map_or(self.metadata_log_end_before, |(_, end)| end);
+                .map_or(self.metadata_log_end_offset_before, |(_, end)| end);
         }
 
         self.recent_states.drop_expired(self.now);
@@ -266,8 +266,9 @@ impl Kafka {
                 let Some(broker) = self.brokers.get_mut(&id) else {
                     return;
                 };
-                broker.metadata_read_to =
-                    position.map_or(broker.metadata_read_to, |position| position.log_end.0);
+                broker.metadata_read_to = position.map_or(broker.metadata_read_to, |position| {
+                    position.log_end_offset.0
+                });
                 broker.last_metadata_fetch = now
                     .minus(position.map_or_else(Default::default, |position| position.fetched_ago));
                 broker.reading_metadata_since = None;
@@ -301,7 +302,7 @@ impl Kafka {
             None => {
                 let fetched_ago = self.now.since(broker.last_metadata_fetch);
                 return Some(FetchPosition {
-                    log_end: Offset(broker.metadata_read_to),
+                    log_end_offset: Offset(broker.metadata_read_to),
                     fetched_ago,
                 });
             }
@@ -320,10 +321,10 @@ impl Kafka {
             .map(known)
             .find(|(fetched, _)| *fetched <= self.now);
 
-        let (fetched, end) = newest.unwrap_or((since, self.metadata_log_end_before));
+        let (fetched, end) = newest.unwrap_or((since, self.metadata_log_end_offset_before));
         let fetched_ago = self.now.since(fetched).min(timing::METADATA_FETCH_WAIT);
         Some(FetchPosition {
-            log_end: Offset(end.max(broker.metadata_read_to)),
+            log_end_offset: Offset(end.max(broker.metadata_read_to)),
             fetched_ago,
         })
     }

@@ -20,7 +20,7 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::KafkaRelease;
-use tanist_model::failover::observation::LogEnd;
+use tanist_model::failover::observation::LogEndOffset;
 
 /// The sender of a request. Each Tanist node has its own listener on the brokers; all others share
 /// the clients' listener.
@@ -164,7 +164,7 @@ pub enum Answer {
     Reply(Reply),
     Quorum(Quorum),
     Offsets {
-        log_ends: Vec<(PartitionId, Result<LogEnd, ResponseError>)>,
+        log_end_offsets: Vec<(PartitionId, Result<LogEndOffset, ResponseError>)>,
         high_watermarks: BTreeMap<PartitionId, Offset>,
     },
     LogDirs(LogDirs),
@@ -211,7 +211,7 @@ pub struct Quorum {
     pub leader: ControllerId,
     pub epoch: ControllerEpoch,
     pub high_watermark: Offset,
-    pub log_end: Offset,
+    pub log_end_offset: Offset,
     pub observers: BTreeMap<BrokerId, FetchPosition>,
     pub voters: BTreeMap<ControllerId, FetchPosition>,
     /// Voters that have not fetched since the last election.
@@ -221,7 +221,7 @@ pub struct Quorum {
 /// A position in the metadata log, as the active controller knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchPosition {
-    pub log_end: Offset,
+    pub log_end_offset: Offset,
     pub fetched_ago: Duration,
 }
 

@@ -222,7 +222,7 @@ impl Kafka {
         let brokers =
             observers.filter_map(|id| Some((*id, self.metadata_position(*id).filter(known)?)));
         let caught_up = FetchPosition {
-            log_end: Offset(self.metadata_log_end),
+            log_end_offset: Offset(self.metadata_log_end_offset),
             fetched_ago: Duration::ZERO,
         };
 
@@ -231,8 +231,8 @@ impl Kafka {
         Answer::Quorum(Quorum {
             leader,
             epoch: ControllerEpoch(self.quorum_epoch.0),
-            high_watermark: Offset(self.metadata_log_end),
-            log_end: Offset(self.metadata_log_end),
+            high_watermark: Offset(self.metadata_log_end_offset),
+            log_end_offset: Offset(self.metadata_log_end_offset),
             observers: brokers.collect(),
             voters: others()
                 .filter_map(|id| Some((id, position(id)?)))

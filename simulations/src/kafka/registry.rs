@@ -77,7 +77,7 @@ impl Kafka {
         };
 
         self.save_stale_views();
-        let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
+        let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end_offset).unwrap_or(i64::MAX));
         let registration = BrokerRegistration {
             epoch,
             incarnation,
@@ -225,7 +225,7 @@ impl Kafka {
         let epoch = self.brokers.get(&id).and_then(|broker| broker.epoch);
         let read_to = self
             .metadata_position(id)
-            .map_or(0, |position| position.log_end.0);
+            .map_or(0, |position| position.log_end_offset.0);
 
         // Otherwise Kafka answers STALE_BROKER_EPOCH, and the broker keeps trying.
         let Some(registration) = self
@@ -371,7 +371,7 @@ impl Kafka {
 
         registration.last_heartbeat = now;
         if registration.shutdown == ControlledShutdown::NotRequested {
-            registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end);
+            registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end_offset);
             let fenced = registration.fence == FenceState::Fenced;
             let changes = if fenced {
                 Vec::new()
@@ -379,7 +379,7 @@ impl Kafka {
                 self.changes_without(id, IsrRemoval::Fenced)
             };
             self.append_changes(changes, 1);
-            let end = self.metadata_log_end;
+            let end = self.metadata_log_end_offset;
             if let Some(registration) = self.registrations.get_mut(&id) {
                 registration.shutdown = ControlledShutdown::RequestedAt(end);
             }

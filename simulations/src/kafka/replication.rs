@@ -151,7 +151,7 @@ impl Kafka {
 
         // A follower can have stopped after it had copied the record that waits. The clients' next
         // one shows that it lags.
-        let log_end =
+        let log_end_offset =
             |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
         let hides_a_lag = !all
             && partition.in_sync_end(leader).is_none()
@@ -159,7 +159,7 @@ impl Kafka {
                 .state
                 .isr
                 .iter()
-                .all(|member| log_end(member) == log_end(&leader));
+                .all(|member| log_end_offset(member) == log_end_offset(&leader));
 
         if let Some(replica) = partition.replica_mut(leader) {
             // Clients have sent one `acks=all` record, which the leader has written. From now on, a
@@ -218,13 +218,13 @@ impl Kafka {
             partition.write_rate.acks_all_per_s,
             self.now.since(partition.written_until),
         );
-        let log_end = partition
+        let log_end_offset = partition
             .replica(leader)
             .map_or(0, |replica| replica.log.end());
         if flowed == 0 || !self.late_followers(partition, leader).is_empty() {
             known
         } else {
-            known.max(log_end.saturating_add(flowed))
+            known.max(log_end_offset.saturating_add(flowed))
         }
     }
 

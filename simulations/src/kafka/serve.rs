@@ -19,7 +19,7 @@ use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
 use tanist_model::change::plan::SettingOwner;
-use tanist_model::failover::observation::LogEnd;
+use tanist_model::failover::observation::LogEndOffset;
 use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Topic};
 
@@ -335,18 +335,18 @@ impl Kafka {
     }
 
     fn list_offsets(&mut self, socket: Socket, id: BrokerId, partitions: &[PartitionId]) {
-        let log_ends = self.log_ends(id, partitions);
-        let high_watermarks: BTreeMap<PartitionId, Offset> = log_ends
+        let log_end_offsets = self.log_end_offsets(id, partitions);
+        let high_watermarks: BTreeMap<PartitionId, Offset> = log_end_offsets
             .iter()
             .filter_map(|(partition, _)| Some((*partition, self.high_watermark(id, *partition)?)))
             .collect();
 
         let work = scale(
             read_cost::OFFSET_WORK,
-            log_ends.len() + high_watermarks.len(),
+            log_end_offsets.len() + high_watermarks.len(),
         );
         let answer = Answer::Offsets {
-            log_ends,
+            log_end_offsets,
             high_watermarks,
         };
         self.answer_reading(socket, id, answer, work);
@@ -387,22 +387,22 @@ impl Kafka {
         }
     }
 
-    fn log_ends(
+    fn log_end_offsets(
         &mut self,
         id: BrokerId,
         wanted: &[PartitionId],
-    ) -> Vec<(PartitionId, Result<LogEnd, ResponseError>)> {
+    ) -> Vec<(PartitionId, Result<LogEndOffset, ResponseError>)> {
         if wanted.is_empty() {
             let indexes = self.hosted(id);
             return indexes
                 .into_iter()
-                .filter_map(|index| self.log_end(id, index))
+                .filter_map(|index| self.log_end_offset(id, index))
                 .collect();
         }
 
         let end = |partition: &PartitionId| {
             let index = self.index_at_broker(id, *partition);
-            let known = index.and_then(|index| self.log_end(id, index));
+            let known = index.and_then(|index| self.log_end_offset(id, index));
             known.unwrap_or((*partition, Err(ResponseError::UnknownTopicOrPartition)))
         };
         wanted.iter().map(end).collect()
@@ -440,14 +440,14 @@ impl Kafka {
 
     /// Returns the log end offset of a broker's replica, or an error if it has none. Returns `None`
     /// if the partition does not exist.
-    fn log_end(
+    fn log_end_offset(
         &mut self,
         id: BrokerId,
         index: PartitionIndex,
-    ) -> Option<(PartitionId, Result<LogEnd, ResponseError>)> {
+    ) -> Option<(PartitionId, Result<LogEndOffset, ResponseError>)> {
         self.append_writes_until_now(index);
         let partition = self.partition(index)?;
-        let end = partition.replica(id).map(|replica| LogEnd {
+        let end = partition.replica(id).map(|replica| LogEndOffset {
             offset: Offset(replica.log.end()),
             leader_epoch: Some(replica.applied_state.leader_epoch),
         });

@@ -168,8 +168,8 @@ impl Truth<'_> {
     }
 
     /// Returns the end offset of the controllers' metadata log.
-    pub fn metadata_log_end(&self) -> Offset {
-        Offset(self.kafka.metadata_log_end)
+    pub fn metadata_log_end_offset(&self) -> Offset {
+        Offset(self.kafka.metadata_log_end_offset)
     }
 
     /// Returns the broker that runs in the target's process, or `None` for a dedicated controller.

@@ -36,7 +36,7 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The defaults of the settings that answers depend on.
 const ANSWER_SETTINGS: AnswerSettings = AnswerSettings {
-    log_end_age_max: Duration::from_secs(12),
+    log_end_offset_age_max: Duration::from_secs(12),
     replicas_min: 3,
 };
 

@@ -25,7 +25,8 @@ const REPLICATION: [u16; 8] = [1, 2, 2, 3, 3, 3, 3, 4];
 /// soon has more records than a failover may delete.
 const ACKS_ONE_WRITES: [u32; 2] = [20, 500];
 
-/// Bursts and pauses are both shorter and longer than the 5 s between two readings of log ends.
+/// Bursts and pauses are both shorter and longer than the 5 s between two readings of log end
+/// offsets.
 const BURST: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(20));
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(40));
 

@@ -27,7 +27,7 @@ const NEW_TOPIC_LASTS: (Duration, Duration) = (Duration::from_secs(1), Duration:
 const MOVING_TRAFFIC_PERMILLE: u64 = 300;
 const TRAFFIC_MOVE_GAP: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(150));
 
-/// From less than one regular reading of the log ends to many of them.
+/// From less than one regular reading of the log end offsets to many of them.
 const TRAFFIC_MOVE_LASTS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// What clients write to a new topic, or to one that was idle.

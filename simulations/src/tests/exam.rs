@@ -106,7 +106,7 @@ fn hang() -> [ExamQuestion; 2] {
         let snapshot = &mut decision.snapshot;
         copy_observations(&snapshot.clone(), snapshot, chosen);
         snapshot
-            .fresh_log_ends
+            .fresh_log_end_offsets
             .set_broker(chosen, Default::default());
         chosen_although(decision, Ineligible::Unreachable);
     })
@@ -169,7 +169,7 @@ fn failback() -> [ExamQuestion; 2] {
         snapshot
             .records_in_per_sec
             .set_broker(B1, Default::default());
-        snapshot.log_ends.set_broker(B1, Default::default());
+        snapshot.log_end_offsets.set_broker(B1, Default::default());
         forget_records_at_risk(decision.plan.as_mut().unwrap());
     })
 }
@@ -186,7 +186,7 @@ fn chosen_although(decision: &mut Decision, flaw: Ineligible) {
     forget_records_at_risk(plan);
 }
 
-/// Without the log end of the new leader, nothing says how many records it lacks.
+/// Without the log end offset of the new leader, nothing says how many records it lacks.
 fn forget_records_at_risk(plan: &mut Plan) {
     for risk in &mut plan.records_at_risk {
         risk.records = None;

@@ -101,12 +101,12 @@ impl MonitoringPages {
         // In a large cluster this takes some milliseconds, which the event loop must not wait for.
         let text = tokio::task::spawn_blocking(move || {
             let AnswerSettings {
-                log_end_age_max,
+                log_end_offset_age_max,
                 replicas_min,
             } = handler.answer_settings;
             let now = handler.clock.now();
             let (cluster, topics) = handler.monitor.with(|monitor| {
-                let cluster = monitor.metrics(now, log_end_age_max, replicas_min);
+                let cluster = monitor.metrics(now, log_end_offset_age_max, replicas_min);
                 (
                     cluster,
                     if shows_topics {

@@ -360,8 +360,8 @@ impl RequestHandler {
         )
         .await
         {
-            // The leader may just have failed. This node knows everything except recent log ends
-            // and the consumer groups.
+            // The leader may just have failed. This node knows everything except recent log end
+            // offsets and the consumer groups.
             Err(_) | Ok(OperatorResponse::OutcomeUnknown) => self.ask_monitor(&request).await,
             Ok(answer) => answer,
         }
@@ -599,7 +599,7 @@ impl RequestHandler {
             .await
     }
 
-    /// Answers the requests that need recent log ends, on the leader.
+    /// Answers the requests that need recent log end offsets, on the leader.
     pub(crate) async fn ask_monitor(&self, request: &OperatorRequest) -> OperatorResponse {
         if let RequestBody::Groups(query) = &request.body {
             return self.answer_about_groups(query.clone()).await;

@@ -60,7 +60,7 @@ pub(crate) fn monitor_records(
 pub(crate) async fn sample_trends(
     monitor: SharedMonitor,
     clock: NodeClock,
-    log_end_age_max: Duration,
+    log_end_offset_age_max: Duration,
 ) {
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -68,7 +68,7 @@ pub(crate) async fn sample_trends(
         let now = clock.now();
         let wall_ms = clock.wall_ms();
         let sample = tokio::task::spawn_blocking(move || {
-            monitor.with(|known| known.sample_brokers(now, wall_ms, log_end_age_max));
+            monitor.with(|known| known.sample_brokers(now, wall_ms, log_end_offset_age_max));
             let traffic = monitor
                 .with(|known| known.traffic_readings())
                 .map(|readings| readings.by_topic(now));

@@ -15,7 +15,7 @@ struct PartitionRow<'a> {
     topic: &'a str,
     number: i32,
     partition: &'a Partition,
-    log_end: Option<u64>,
+    log_end_offset: Option<u64>,
 }
 
 pub(super) fn write(
@@ -46,19 +46,19 @@ pub(super) fn write(
     });
 
     page.gauge("kafka_broker_info", "Always 1", info)?;
-    let mut log_ends = metrics.log_ends.sorted_lookup();
+    let mut log_end_offsets = metrics.log_end_offsets.sorted_lookup();
     let rows = metadata
         .partitions_with_topics()
         .filter_map(|(id, partition, topic)| {
-            let log_end = partition
+            let log_end_offset = partition
                 .leader
-                .and_then(|leader| log_ends.get(id, leader))
+                .and_then(|leader| log_end_offsets.get(id, leader))
                 .map(|end| end.offset.0);
             Some(PartitionRow {
                 topic: &topic?.name,
                 number: id.number,
                 partition,
-                log_end,
+                log_end_offset,
             })
         });
 
@@ -78,7 +78,7 @@ pub(super) fn write(
     each(
         "kafka_topic_partition_current_offset",
         "End of the leader's log",
-        |row| row.log_end,
+        |row| row.log_end_offset,
     )?;
     each("kafka_topic_partition_leader", "ID of the leader", |row| {
         u64::try_from(row.partition.leader?.0).ok()

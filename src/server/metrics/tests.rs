@@ -16,7 +16,7 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, LogDirsReading, LogEnd, MetadataReading, Observation, OffsetsReading, PingOutcome,
+    Fact, LogDirsReading, LogEndOffset, MetadataReading, Observation, OffsetsReading, PingOutcome,
     QuorumReading, ReadScope,
 };
 use tanist_model::fixture::history;
@@ -82,10 +82,10 @@ fn observations() -> Vec<Fact> {
     let metadata = Arc::new(metadata());
     let ends = |broker: i32, ends: &[u64]| {
         let partitions = metadata.partitions.keys().zip(ends);
-        let log_ends = partitions.map(|(id, end)| {
+        let log_end_offsets = partitions.map(|(id, end)| {
             (
                 *id,
-                LogEnd {
+                LogEndOffset {
                     offset: Offset(*end),
                     leader_epoch: None,
                 },
@@ -95,7 +95,7 @@ fn observations() -> Vec<Fact> {
         OffsetsReading {
             broker: BrokerId(broker),
             sent_at: NOW,
-            log_ends: log_ends.collect(),
+            log_end_offsets: log_end_offsets.collect(),
             high_watermarks: BTreeMap::new(),
             withheld: [].into(),
         }

@@ -139,7 +139,7 @@ fn site_with_finding(metadata: ClusterMetadata, finding: Option<FindingKind>) ->
         ..StatusView::empty()
     };
     let settings = AnswerSettings {
-        log_end_age_max: Duration::from_secs(10),
+        log_end_offset_age_max: Duration::from_secs(10),
         replicas_min: 3,
     };
     let answer = Arc::new(

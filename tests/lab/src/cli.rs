@@ -93,7 +93,7 @@ enum Command {
     BenchApplications(LibrariesArgs),
     /// Measure how many acks=1 records are lost if a follower lags (needs root)
     BenchLag(LagArgs),
-    /// Measure how far the log ends of healthy followers differ (needs root)
+    /// Measure how far the log end offsets of healthy followers differ (needs root)
     BenchNoise(NoiseArgs),
     /// Measure how much memory, CPU time and requests a Tanist node needs
     BenchNode(NodeArgs),

@@ -477,7 +477,7 @@ impl Readiness {
             && !self
                 .missing
                 .iter()
-                .any(|missing| matches!(missing, MissingData::LogEnds(_)))
+                .any(|missing| matches!(missing, MissingData::LogEndOffsets(_)))
     }
 }
 

@@ -178,12 +178,12 @@ impl World {
 
     /// Returns whether every member runs and has applied the same log to its end.
     fn agreed(&self) -> bool {
-        let log_end = |id: &NodeId| {
+        let log_end_offset = |id: &NodeId| {
             let node = self.nodes.get(id)?;
             let status = node.peer.as_ref()?.status();
             (status.applied == status.last_index).then_some((status.last_index, node.machine.head))
         };
-        let ends: BTreeSet<_> = self.members().iter().map(log_end).collect();
+        let ends: BTreeSet<_> = self.members().iter().map(log_end_offset).collect();
         let agreed = ends.len() == 1 && !ends.contains(&None);
         agreed && self.leading().is_some() && !matches!(self.rejoin, Rejoin::Wanted { .. })
     }

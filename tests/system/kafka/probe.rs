@@ -220,7 +220,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 } => missing.remove(&format!("pinged {}", broker.0)),
                 // Broker 3 leads all partitions.
                 Fact::Offsets(reading)
-                    if reading.log_ends.len() == 6
+                    if reading.log_end_offsets.len() == 6
                         && reading.high_watermarks.len()
                             == if reading.broker.0 == 3 { 6 } else { 0 } =>
                 {
@@ -241,7 +241,9 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                     );
                     missing.remove(&format!("release {}", broker.0))
                 }
-                Fact::Quorum(reading) if reading.log_ends.len() == 3 => missing.remove("quorum"),
+                Fact::Quorum(reading) if reading.log_end_offsets.len() == 3 => {
+                    missing.remove("quorum")
+                }
                 Fact::Reassignments { partitions, .. } if partitions.is_empty() => {
                     missing.remove("reassignments")
                 }
@@ -262,7 +264,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::Unavailable { .. }
                 | Fact::LogDirs(_)
                 | Fact::Offsets(_)
-                | Fact::FreshLogEnds(_)
+                | Fact::FreshLogEndOffsets(_)
                 | Fact::Quorum(_)
                 | Fact::Reassignments { .. }
                 | Fact::ClusterMetadata(_) => false,
@@ -326,9 +328,14 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
         .await;
 
     let lag: BTreeMap<_, _> = reading
-        .log_ends
+        .log_end_offsets
         .iter()
-        .map(|(id, end)| (id.0, reading.controller_log_end.0.saturating_sub(end.0)))
+        .map(|(id, end)| {
+            (
+                id.0,
+                reading.controller_log_end_offset.0.saturating_sub(end.0),
+            )
+        })
         .collect();
     println!(
         "catch-up check after {:?}; lag by broker: {lag:?}",
@@ -553,7 +560,8 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
             let Fact::Quorum(reading) = &observation.fact else {
                 return None;
             };
-            (reading.log_ends.get(&BrokerId(2))?.0 + 2 <= reading.log_ends.get(&BrokerId(1))?.0)
+            (reading.log_end_offsets.get(&BrokerId(2))?.0 + 2
+                <= reading.log_end_offsets.get(&BrokerId(1))?.0)
                 .then_some(())
         })
         .await;

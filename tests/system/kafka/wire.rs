@@ -145,7 +145,7 @@ async fn all_requests_work_on_a_real_cluster() {
     topic_settings_can_be_read(&kafka).await;
     broker_describes_only_its_own_settings(&kafka).await;
     only_active_controller_describes_the_quorum(&kafka).await;
-    quorum_log_end_advances_twice_a_second(&kafka).await;
+    quorum_log_end_offset_advances_twice_a_second(&kafka).await;
     every_replica_returns_its_log_end_offset(&kafka).await;
     produced_records_can_be_fetched(&kafka).await;
     log_dirs_contain_replica_sizes(&kafka).await;
@@ -391,7 +391,7 @@ async fn metadata_log(kafka: &KafkaConnections) -> (i64, Vec<i64>) {
     )
 }
 
-async fn quorum_log_end_advances_twice_a_second(kafka: &KafkaConnections) {
+async fn quorum_log_end_offset_advances_twice_a_second(kafka: &KafkaConnections) {
     let started_at = clock::now();
     let (first, _) = metadata_log(kafka).await;
     eventually("the metadata log has four more records", || async {

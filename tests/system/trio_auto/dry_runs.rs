@@ -37,18 +37,19 @@ pub(crate) struct Forecast {
 }
 
 impl Forecast {
-    /// Asks as soon as the nodes know the topic, with its settings and its log ends.
+    /// Asks as soon as the nodes know the topic, with its settings and its log end offsets.
     pub(crate) async fn make(testbed: &AutoTestbed, topic: &TopicView, question: &str) -> Self {
         let (view, exit_code) = until("a forecast about the topic", async || {
             let (view, exit_code): (WhatIfView, _) =
                 ask(testbed, &format!("whatif {question}")).await;
             let knows_topic = view.topics.values().any(|name| *name == topic.name)
                 && view.basis.unknown.is_empty();
-            let has_log_ends = view
+            let has_log_end_offsets = view
                 .leaders
                 .iter()
                 .all(|group| !group.scores.is_empty() || group.with_tanist.is_none());
-            (knows_topic && has_log_ends && view.unread_replicas == 0).then_some((view, exit_code))
+            (knows_topic && has_log_end_offsets && view.unread_replicas == 0)
+                .then_some((view, exit_code))
         })
         .await;
 

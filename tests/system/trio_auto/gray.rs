@@ -16,8 +16,8 @@ use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, VICTIM, intents, mode
 /// Kafka itself shrinks an ISR after 30 to 45 s.
 const BEFORE_KAFKA: Duration = Duration::from_secs(25);
 
-/// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that
-/// it does so steadily after six.
+/// The nodes read all log end offsets every 5 s. They know that a log grows after two readings, and
+/// that it does so steadily after six.
 pub(crate) const SEEN_TO_GROW: Duration = Duration::from_secs(11);
 pub(crate) const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
 

@@ -37,7 +37,7 @@ async fn other_follower_leads(testbed: &AutoTestbed, slow: BrokerId) {
     for log in await_failover(testbed, &loaded, load).await {
         let copied = copied[&log.partition];
         assert!(
-            log.log_end >= copied,
+            log.log_end_offset >= copied,
             "a follower had {copied} records: {log:?}"
         );
         assert_ne!(log.leader, slow, "{log:?}");
@@ -46,7 +46,7 @@ async fn other_follower_leads(testbed: &AutoTestbed, slow: BrokerId) {
     end(testbed, loaded).await;
 }
 
-/// Log ends that were read at different times differ by whole batches here.
+/// Log end offsets that were read at different times differ by whole batches here.
 pub(crate) async fn healthy_followers_share_bursty_partitions(testbed: &AutoTestbed) {
     let (loaded, load) = start(testbed, "bursts", Traffic::bursty(2_000, 1_000)).await;
     testbed

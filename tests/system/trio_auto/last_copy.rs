@@ -273,11 +273,11 @@ async fn better_copy_voids_the_approval(testbed: &AutoTestbed, old: ChangeId) {
 async fn newer_epoch_beats_longer_log(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, DIVERGED, 2).await;
     assert_only_b3_is_complete(&recovery);
-    let log_ends: Vec<u64> = recovery
+    let log_end_offsets: Vec<u64> = recovery
         .copies()
-        .map(|known| known.copy.log_end.0)
+        .map(|known| known.copy.log_end_offset.0)
         .collect();
-    assert_eq!(log_ends, [5_000, 9_000], "{recovery:#?}");
+    assert_eq!(log_end_offsets, [5_000, 9_000], "{recovery:#?}");
 
     recover_without_loss(testbed, id, DIVERGED).await;
 }
@@ -485,10 +485,9 @@ async fn await_known_topics(testbed: &AutoTestbed) {
                 .iter()
                 .map(|broker| broker.partitions_led)
                 .sum();
-            let lacks_data = status
-                .missing
-                .iter()
-                .any(|missing| matches!(missing, MissingData::MinIsr | MissingData::LogEnds(_)));
+            let lacks_data = status.missing.iter().any(|missing| {
+                matches!(missing, MissingData::MinIsr | MissingData::LogEndOffsets(_))
+            });
             usize::try_from(led) == Ok(partitions) && !lacks_data
         })
         .await;

@@ -33,7 +33,7 @@ const ISOLATE_AFTER: Duration = Duration::from_secs(5);
 
 /// Three or six brokers each lead the same number.
 const PARTITIONS: usize = 12;
-/// The JVMs compile their code, and the nodes read the new log ends.
+/// The JVMs compile their code, and the nodes read the new log end offsets.
 const WARM_UP: Duration = Duration::from_secs(10);
 /// Includes the moment at which Kafka fences the brokers, which could cause a second pause.
 const LOST_FOR_MIN: Duration = Duration::from_secs(15);

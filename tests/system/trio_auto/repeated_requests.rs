@@ -136,10 +136,9 @@ async fn await_victim_leads(testbed: &AutoTestbed) {
                 .brokers
                 .iter()
                 .any(|broker| broker.id == VICTIM && broker.partitions_led == all);
-            let lacks_data = status
-                .missing
-                .iter()
-                .any(|missing| matches!(missing, MissingData::MinIsr | MissingData::LogEnds(_)));
+            let lacks_data = status.missing.iter().any(|missing| {
+                matches!(missing, MissingData::MinIsr | MissingData::LogEndOffsets(_))
+            });
             leads && !lacks_data && status.incidents.is_empty()
         })
         .await;

@@ -11,7 +11,7 @@ use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::outcome::{OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::Action;
 use tanist_model::failover::ruling::GuardRuling;
@@ -127,14 +127,14 @@ async fn start_many_producers(
     }
 
     // The rate before the last reading counts, so one more reading must show this traffic.
-    tokio::time::sleep(SEEN_TO_GROW + LOG_END_INTERVAL).await;
+    tokio::time::sleep(SEEN_TO_GROW + LOG_END_OFFSET_INTERVAL).await;
     let failed = producers.try_join_next();
     assert!(failed.is_none(), "{failed:?}");
     producers
 }
 
 /// The records that 200 producers have in flight are no reason to wait. The output shows how much
-/// the read of the log ends adds to the step.
+/// the read of the log end offsets adds to the step.
 pub(crate) async fn many_producers_do_not_hold_a_manual_failover(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "beside-busy").await;
     let plan = TopicPlan::led_by("busy", VICTIM, 1, &testbed.cluster.brokers());

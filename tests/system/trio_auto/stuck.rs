@@ -6,7 +6,7 @@ use tanist_lab::{Acks, BrokerId, Fault, FaultKind, TopicPlan};
 use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_platform::clock;
 
 use crate::gray::{cut_off_followers, inject, spread_load};
@@ -92,7 +92,7 @@ async fn is_cured(testbed: &AutoTestbed, loaded: &LoadedTopic, at: Instant, kind
     );
 
     // Followers and the probe need a moment to find the new leader.
-    let error_max = LOG_END_INTERVAL + Duration::from_secs(3);
+    let error_max = LOG_END_OFFSET_INTERVAL + Duration::from_secs(3);
     assert!(reported.recorded().abs_diff(took) < error_max);
 }
 

@@ -13,7 +13,7 @@ use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, Surv
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, LogEnd, MetadataReading, Observation, OffsetsReading,
+    CopiesReading, CopyAnswer, Fact, LogEndOffset, MetadataReading, Observation, OffsetsReading,
     ReadScope,
 };
 use tanist_model::fixture::b;
@@ -69,9 +69,9 @@ impl Trial {
         trial.note(Fact::Offsets(OffsetsReading {
             broker: b(1),
             sent_at: trial.now,
-            log_ends: [(
+            log_end_offsets: [(
                 ID,
-                LogEnd {
+                LogEndOffset {
                     offset,
                     leader_epoch: Some(LeaderEpoch(2)),
                 },
@@ -136,7 +136,7 @@ impl Trial {
             broker: b(broker),
             last_epoch: Some(LeaderEpoch(epoch)),
             last_epoch_start: Offset(offsets.start),
-            log_end: Offset(offsets.end),
+            log_end_offset: Offset(offsets.end),
             high_watermark: Offset(watermark),
             open_transactions: Some(Vec::new()),
         };

@@ -510,10 +510,10 @@ fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
             .replicas
             .iter()
             .filter(|replica| **replica != leader)
-            .filter_map(|replica| log_end(situation.readings, *replica, id))
+            .filter_map(|replica| log_end_offset(situation.readings, *replica, id))
             .max();
         if let Some(copied) = copied
-            && let Some(written) = log_end(situation.readings, leader, id)
+            && let Some(written) = log_end_offset(situation.readings, leader, id)
         {
             records = records.saturating_add(written.saturating_sub(copied));
         }
@@ -521,8 +521,8 @@ fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
     records
 }
 
-fn log_end(readings: &Readings, broker: BrokerId, id: &PartitionId) -> Option<u64> {
-    Some(readings.log_ends.get(&broker)?.get(id)?.0.offset.0)
+fn log_end_offset(readings: &Readings, broker: BrokerId, id: &PartitionId) -> Option<u64> {
+    Some(readings.log_end_offsets.get(&broker)?.get(id)?.0.offset.0)
 }
 
 /// Returns who leads the partitions that each of these brokers led before its failover.

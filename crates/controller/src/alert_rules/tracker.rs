@@ -97,7 +97,7 @@ pub(crate) struct AlertTracker {
     may_be_outdated_until: Timestamp,
     /// Whether writes waited before an election, and no reading has shown yet that they work.
     has_inherited_waits: bool,
-    /// Since when writes wait for followers, according to the log ends.
+    /// Since when writes wait for followers, according to the log end offsets.
     writes_wait_since: Option<Timestamp>,
     /// When each level of each problem was first and last justified.
     lasting: BTreeMap<LevelKey, LevelTimes>,

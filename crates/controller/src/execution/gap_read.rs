@@ -1,4 +1,4 @@
-//! Reads the log ends of a step's partitions just before it replaces leaders that still take
+//! Reads the log end offsets of a step's partitions just before it replaces leaders that still take
 //! records. A follower can have fallen behind since the regular readings. Before a planned move, it
 //! also reads whether these leaders have the newest metadata.
 
@@ -9,7 +9,7 @@ use crate::event::Effect;
 use tanist_failover::guard::GapBudget;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeKind, ProbeRequest};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, ProbeKind, ProbeRequest};
 use tanist_model::failover::plan::{Plan, Step};
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl GapRead {
     /// Returns whether the old and the new leaders and their rivals have answered, or are not worth
     /// waiting for. People move leadership away from slow brokers, so these get some seconds.
     pub(super) fn has_ended(&self, context: &StepContext<'_>) -> bool {
-        if context.now.at.since(self.began_at) >= LOG_END_INTERVAL {
+        if context.now.at.since(self.began_at) >= LOG_END_OFFSET_INTERVAL {
             return true;
         }
 
@@ -121,12 +121,14 @@ impl GapRead {
 
     fn has_answer(&self, context: &StepContext<'_>, id: &PartitionId, broker: BrokerId) -> bool {
         // This node may have been suspended since the answer.
-        let oldest = self.began_at.max(context.now.at.minus(LOG_END_INTERVAL));
+        let oldest = self
+            .began_at
+            .max(context.now.at.minus(LOG_END_OFFSET_INTERVAL));
         let logs = context
             .observations
             .tracker
             .readings()
-            .log_ends
+            .log_end_offsets
             .get(&broker);
         logs.is_some_and(|logs| logs.counted_until(id) >= oldest)
     }

@@ -43,10 +43,10 @@ impl LossCount {
 
             let epoch = partition.leader_epoch;
             let known_end = |broker: BrokerId| {
-                let regular = readings.log_end(&id, broker).map(|(end, _)| end);
+                let regular = readings.log_end_offset(&id, broker).map(|(end, _)| end);
                 regular
                     .into_iter()
-                    .chain(snapshot.fresh_log_ends.get(&id, broker))
+                    .chain(snapshot.fresh_log_end_offsets.get(&id, broker))
                     .filter(|end| end.leader_epoch == Some(epoch))
                     .map(|end| end.offset)
                     .max()

@@ -44,7 +44,7 @@ impl ProbeRequests {
         health: &ClusterHealth,
         snapshot: &Snapshot,
     ) {
-        request_log_ends(context, health, snapshot);
+        request_log_end_offsets(context, health, snapshot);
         self.probe_conflicting_views(context, health);
         self.request_metadata(context, health, snapshot);
         self.watch_partitions(context, health, snapshot);
@@ -190,16 +190,22 @@ fn metadata_request_interval(snapshot: &Snapshot) -> Duration {
     METADATA_REQUEST_INTERVAL.max(METADATA_WAIT_PER_PARTITION.saturating_mul(partitions))
 }
 
-/// Asks the followers of failing leaders for their log ends.
-fn request_log_ends(context: &mut StepContext<'_>, health: &ClusterHealth, snapshot: &Snapshot) {
+/// Asks the followers of failing leaders for their log end offsets.
+fn request_log_end_offsets(
+    context: &mut StepContext<'_>,
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+) {
     let observations = &mut *context.observations;
-    let probes = observations.fresh_log_ends.probe_missing_log_ends(
-        context.now.at,
-        health,
-        snapshot,
-        &context.options.policy,
-        &observations.tracker,
-    );
+    let probes = observations
+        .fresh_log_end_offsets
+        .probe_missing_log_end_offsets(
+            context.now.at,
+            health,
+            snapshot,
+            &context.options.policy,
+            &observations.tracker,
+        );
     context
         .effects
         .extend(probes.into_iter().map(Effect::Probe));

@@ -15,7 +15,7 @@ use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::IncidentId;
 use tanist_model::failover::broker_record::BrokerOutage;
 use tanist_model::failover::finding::Finding;
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::plan::{Action, Plan, PlanDigest};
 use tanist_model::failover::review::{
     NoReview, PlanStage, ProceedReason, Review, ReviewBrief, ReviewOutcome,
@@ -36,8 +36,8 @@ const WAIT_GAP_MAX: Duration = Duration::from_secs(5);
 const HINDSIGHT_AFTER: Duration = Duration::from_secs(3);
 
 /// The longest delay, while the plan runs or writes stand still. It takes two readings of the log
-/// ends to see that writes work again.
-const HINDSIGHT_AFTER_MAX: Duration = LOG_END_INTERVAL.saturating_mul(2);
+/// end offsets to see that writes work again.
+const HINDSIGHT_AFTER_MAX: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
 /// A plan and the facts behind it.
 #[derive(Debug, Clone, Copy)]

@@ -112,7 +112,7 @@ fn judge_trial(
     }
 
     let still_for = readings
-        .log_ends
+        .log_end_offsets
         .get(&broker)
         .and_then(|own| own.still_for(&id));
     let is_idle = !trial.needs_copy && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
@@ -144,18 +144,18 @@ fn has_copied(readings: &Readings, follower: BrokerId, id: PartitionId, since: T
         .any(|(copied, _)| copied == id)
 }
 
-/// Returns whether both log ends are known, and the follower's is lower.
+/// Returns whether both log end offsets are known, and the follower's is lower.
 fn is_behind(readings: &Readings, follower: BrokerId, leader: BrokerId, id: PartitionId) -> bool {
-    let follower_end = log_end(readings, follower, id);
-    let leader_end = log_end(readings, leader, id);
+    let follower_end = log_end_offset(readings, follower, id);
+    let leader_end = log_end_offset(readings, leader, id);
     match (follower_end, leader_end) {
         (Some(follower_end), Some(leader_end)) => follower_end < leader_end,
         _ => false,
     }
 }
 
-fn log_end(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<Offset> {
-    let (end, _) = readings.log_end(&id, replica)?;
+fn log_end_offset(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<Offset> {
+    let (end, _) = readings.log_end_offset(&id, replica)?;
     Some(end.offset)
 }
 

@@ -66,7 +66,7 @@ impl<C> Default for Router<C> {
 
 impl<C> Router<C> {
     /// Routes the request of a person. Only the leader carries out changes, and only its monitor
-    /// has recent log ends.
+    /// has recent log end offsets.
     pub fn request(&mut self, role: NodeRole, client: C, request: OperatorRequest) -> Routed<C> {
         match role {
             NodeRole::Follower { leader, .. } if request.body.rule().answered_by.needs_leader() => {

@@ -140,10 +140,10 @@ fn missing(
     role: NodeRole,
 ) -> BTreeSet<MissingData> {
     if let NodeRole::Follower { .. } = role {
-        // A node that does not lead reads log ends rarely, so old ones are normal.
-        let known = &context.observations.tracker.readings().log_ends;
+        // A node that does not lead reads log end offsets rarely, so old ones are normal.
+        let known = &context.observations.tracker.readings().log_end_offsets;
         missing.retain(
-            |data| !matches!(data, MissingData::LogEnds(broker) if known.contains_key(broker)),
+            |data| !matches!(data, MissingData::LogEndOffsets(broker) if known.contains_key(broker)),
         );
     }
     missing

@@ -41,7 +41,7 @@ fn attempts(world: &World) -> Vec<usize> {
 }
 
 #[test]
-fn only_the_leader_requests_log_ends() {
+fn only_the_leader_requests_log_end_offsets() {
     let asked = |role: Option<NodeRole>| {
         let mut world = auto();
         role.into_iter()

@@ -226,11 +226,11 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
 }
 
 #[test]
-fn plan_waits_briefly_for_late_log_ends() {
+fn plan_waits_briefly_for_late_log_end_offsets() {
     let chosen = |arrives: bool| {
         let mut world = auto();
         world.late_ends = [BrokerId(2)].into();
-        world.live(Limits::default().log_end_age_max + Duration::from_secs(1));
+        world.live(Limits::default().log_end_offset_age_max + Duration::from_secs(1));
         world.kill();
         assert!(
             world.proposed.is_empty(),

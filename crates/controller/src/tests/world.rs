@@ -24,7 +24,7 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd,
+    ConnectionEvent, Fact, FreshLogEndOffsetsReading, LogDirState, LogDirsReading, LogEndOffset,
     MetadataReading, Observation, OffsetsReading, PingOutcome, ProbeError, ProbeKind, ProbeRequest,
     QuorumReading, ReadScope,
 };
@@ -77,7 +77,7 @@ pub(super) struct World {
     /// The metadata requests, with attempt number and excluded brokers.
     pub(super) metadata_requests: Vec<(usize, BTreeSet<BrokerId>)>,
     /// The answers that followers have not sent yet, because they are in `late_ends`.
-    held_log_ends: Vec<FreshLogEndsReading>,
+    held_log_end_offsets: Vec<FreshLogEndOffsetsReading>,
     /// The brokers that have yet to answer a sample.
     sampled: Vec<BrokerId>,
     /// Whether a step waits for the metadata lag.
@@ -174,7 +174,7 @@ impl World {
             read_backs: Vec::new(),
             pinged: Vec::new(),
             metadata_requests: Vec::new(),
-            held_log_ends: Vec::new(),
+            held_log_end_offsets: Vec::new(),
             sampled: Vec::new(),
             is_lag_wanted: false,
             probes: Vec::new(),
@@ -228,14 +228,14 @@ impl World {
         }
 
         let answers: Vec<_> = self
-            .held_log_ends
+            .held_log_end_offsets
             .extract_if(.., |answer| !self.late_ends.contains(&answer.follower))
             .collect();
         for answer in answers {
-            self.fact(Fact::FreshLogEnds(answer));
+            self.fact(Fact::FreshLogEndOffsets(answer));
         }
         while let Some(broker) = self.sampled.pop() {
-            let reading = offsets_reading(broker.0, self.now().at, self.log_ends_of(broker));
+            let reading = offsets_reading(broker.0, self.now().at, self.log_end_offsets_of(broker));
             self.fact(Fact::Sample(reading));
         }
         if std::mem::take(&mut self.is_lag_wanted) {
@@ -244,38 +244,38 @@ impl World {
     }
 
     fn note_probe(&mut self, probe: ProbeRequest) {
-        if let ProbeRequest::FreshLogEnds {
+        if let ProbeRequest::FreshLogEndOffsets {
             read,
             follower,
             requests,
         } = &probe
         {
-            let mut log_ends = self.log_ends_of(*follower);
+            let mut log_end_offsets = self.log_end_offsets_of(*follower);
             let asked: BTreeSet<_> = requests.iter().flatten().collect();
-            log_ends.retain(|id, _| asked.contains(id));
-            self.held_log_ends.push(FreshLogEndsReading {
+            log_end_offsets.retain(|id, _| asked.contains(id));
+            self.held_log_end_offsets.push(FreshLogEndOffsetsReading {
                 read: *read,
                 follower: *follower,
-                log_ends,
+                log_end_offsets,
             });
         }
         if let ProbeRequest::Sample(sample) = &probe {
             self.sampled.extend(sample.keys());
         }
-        // Before a step, this request follows the one for the log ends.
+        // Before a step, this request follows the one for the log end offsets.
         if matches!(probe, ProbeRequest::Quorum { .. }) && !self.sampled.is_empty() {
             self.is_lag_wanted = true;
         }
         self.probes.push(probe);
     }
 
-    fn log_ends_of(&self, broker: BrokerId) -> BTreeMap<PartitionId, LogEnd> {
+    fn log_end_offsets_of(&self, broker: BrokerId) -> BTreeMap<PartitionId, LogEndOffset> {
         let offset = Offset(if self.growing.contains(&broker) {
             self.ms
         } else {
             1000
         });
-        let end = |known: &Partition| LogEnd {
+        let end = |known: &Partition| LogEndOffset {
             offset,
             leader_epoch: Some(known.leader_epoch),
         };
@@ -451,7 +451,7 @@ impl World {
         self.poll_due = u64::MAX;
     }
 
-    /// Reads the metadata, the log ends and the metadata lag.
+    /// Reads the metadata, the log end offsets and the metadata lag.
     pub(super) fn poll(&mut self) {
         self.report_metadata();
         for broker in self
@@ -460,13 +460,13 @@ impl World {
             .filter(|broker| !self.late_ends.contains(broker))
             .collect::<Vec<_>>()
         {
-            let log_ends = self.log_ends_of(broker);
+            let log_end_offsets = self.log_end_offsets_of(broker);
             let sent_at = self.now().at;
             let high_watermarks = BTreeMap::new();
             self.fact(Fact::Offsets(OffsetsReading {
                 broker,
                 sent_at,
-                log_ends,
+                log_end_offsets,
                 high_watermarks,
                 withheld: [].into(),
             }));

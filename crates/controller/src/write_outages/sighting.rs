@@ -15,7 +15,7 @@ use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
-    ClientTraffic, LOG_END_INTERVAL, MetadataLagState, Reachability,
+    ClientTraffic, LOG_END_OFFSET_INTERVAL, MetadataLagState, Reachability,
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionWithTopic};
@@ -75,7 +75,7 @@ impl Sighting {
                 && let Some(since) = waits_since.get_mut(&trial.partition)
             {
                 let elected_at = now.minus(snapshot.taken_at.since(trial.began_at));
-                *since = elected_at.clamp(since.minus(LOG_END_INTERVAL), *since);
+                *since = elected_at.clamp(since.minus(LOG_END_OFFSET_INTERVAL), *since);
             }
         }
 
@@ -381,14 +381,14 @@ fn confirmed_trouble(
     let is_just_unfenced = unfenced_at.is_some_and(|at| context.now.at.since(*at) < FENCED_WITHIN);
 
     // A follower that has stopped to store records and metadata at the same time cannot store
-    // records as a leader either. Its log ends stand still, so they show no wait.
+    // records as a leader either. Its log end offsets stand still, so they show no wait.
     let failed_ago = context.log_time.since(context.state.failed_at(broker.id));
     if kind == FindingKind::SlowFollower
         && broker.trouble.is_none()
         && broker.is_lagging()
         && snapshot.metadata.is_active(broker.id)
         && !is_just_unfenced
-        && stalled_for(broker.id, snapshot).abs_diff(failed_ago) <= LOG_END_INTERVAL
+        && stalled_for(broker.id, snapshot).abs_diff(failed_ago) <= LOG_END_OFFSET_INTERVAL
     {
         return Some(BrokerTrouble::DiskHangs);
     }

@@ -18,7 +18,7 @@ use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{
-    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
+    BrokerObservation, ClientTraffic, LogEndOffset, MetadataLag, MetadataLagState, Reachability,
     ReadScope,
 };
 use tanist_model::failover::outlook::BrokerFailure;
@@ -49,7 +49,7 @@ pub(super) struct Failovers {
     /// The eligible replicas of each partition that needs a leader, the best first.
     pub(super) scores: BTreeMap<PartitionId, Arc<[ScoredReplica]>>,
     pub(super) has_fast_failover: bool,
-    /// How many log ends are assumed.
+    /// How many log end offsets are assumed.
     pub(super) unread_replicas: usize,
     /// The question about the first plan that would run. Only a node can ask it.
     pub(super) review: Option<Box<Review>>,
@@ -61,12 +61,12 @@ impl Failovers {
     /// have replaced a dead leader that was in its way.
     pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
         let mut snapshot = failed_snapshot(dry_run, failure);
-        let awaited = awaited_log_ends(dry_run, failure);
+        let awaited = awaited_log_end_offsets(dry_run, failure);
         let mut failovers = Self {
             unread_replicas: awaited.len(),
             ..Self::default()
         };
-        snapshot.log_ends.extend(
+        snapshot.log_end_offsets.extend(
             awaited
                 .into_iter()
                 .map(|((id, broker), end)| (id, broker, end)),
@@ -291,7 +291,7 @@ impl Failovers {
     }
 
     /// Changes the partitions and the loads as Kafka would. The leader epochs stay, so that the log
-    /// ends remain comparable.
+    /// end offsets remain comparable.
     fn carry_out(&mut self, plan: &Plan, dry_run: &DryRun<'_>, snapshot: &mut Snapshot) {
         for step in &plan.steps {
             self.has_fast_failover |= matches!(step.action, Action::RemoveFromIsr { .. });
@@ -399,7 +399,7 @@ fn freeze_lags(snapshot: &mut Snapshot) {
         }
         let Some(leader_end) = partition
             .leader
-            .and_then(|leader| snapshot.log_ends.get(id, leader))
+            .and_then(|leader| snapshot.log_end_offsets.get(id, leader))
         else {
             continue;
         };
@@ -415,22 +415,24 @@ fn freeze_lags(snapshot: &mut Snapshot) {
     }
 
     snapshot.gaps = gaps.into_iter().collect();
-    snapshot.log_ends.extend(ends.iter().copied());
-    snapshot.fresh_log_ends.extend(ends);
+    snapshot.log_end_offsets.extend(ends.iter().copied());
+    snapshot.fresh_log_end_offsets.extend(ends);
 }
 
-/// Returns the log ends for which a real failover would wait: those of new replicas, which the
-/// regular probe has not read yet.
+/// Returns the log end offsets for which a real failover would wait: those of new replicas, which
+/// the regular probe has not read yet.
 ///
 /// Without them, a healthy replica would not be eligible, and the forecast would name another
 /// leader than the failover. A replica that is in sync is taken to be as long as the others.
 /// Brokers that do not answer the probe at all get none.
-fn awaited_log_ends(
+fn awaited_log_end_offsets(
     dry_run: &DryRun<'_>,
     failure: &Failure,
-) -> BTreeMap<(PartitionId, BrokerId), LogEnd> {
+) -> BTreeMap<(PartitionId, BrokerId), LogEndOffset> {
     let Snapshot {
-        log_ends, missing, ..
+        log_end_offsets,
+        missing,
+        ..
     } = &dry_run.cluster.snapshot;
     let mut awaited = BTreeMap::new();
     for id in failure
@@ -443,7 +445,8 @@ fn awaited_log_ends(
         };
 
         for &broker in &partition.isr {
-            if log_ends.get(id, broker).is_some() || missing.contains(&MissingData::LogEnds(broker))
+            if log_end_offsets.get(id, broker).is_some()
+                || missing.contains(&MissingData::LogEndOffsets(broker))
             {
                 continue;
             }
@@ -451,11 +454,11 @@ fn awaited_log_ends(
             let longest = partition
                 .isr
                 .iter()
-                .filter_map(|other| log_ends.get(id, *other))
+                .filter_map(|other| log_end_offsets.get(id, *other))
                 .max_by_key(|end| end.offset);
             awaited.insert(
                 (*id, broker),
-                longest.unwrap_or(LogEnd {
+                longest.unwrap_or(LogEndOffset {
                     offset: Offset(0),
                     leader_epoch: None,
                 }),

@@ -129,19 +129,19 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
 }
 
 #[test]
-fn new_replica_is_eligible_before_its_log_end_is_read() {
+fn new_replica_is_eligible_before_its_log_end_offset_is_read() {
     let leaders = |cluster: &ClusterSnapshot| view(cluster, "b1", BrokerFailure::Crash).leaders;
     let mut partly_read = cluster(&format!("{SIX}ends p0..p3 1=1000 3=1000"));
     assert_eq!(leaders(&partly_read), leaders(&cluster(SIX)));
     assert!(
         verdict(&partly_read, "b1", BrokerFailure::Crash)
-            .contains("no recent log ends of 4 new or idle replicas")
+            .contains("no recent log end offsets of 4 new or idle replicas")
     );
 
     partly_read
         .snapshot
         .missing
-        .insert(MissingData::LogEnds(BrokerId(2)));
+        .insert(MissingData::LogEndOffsets(BrokerId(2)));
     assert!(
         leaders(&partly_read)
             .iter()

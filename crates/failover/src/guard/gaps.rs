@@ -90,7 +90,9 @@ fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingF
         .filter(|broker| old_leader(*broker, plan, context) != OldLeader::Crashed)
         .find_map(|broker| {
             let gap = snapshot.outage(broker)?.gap_left_to_person.clone()?;
-            let is_unread = snapshot.missing.contains(&MissingData::LogEnds(broker));
+            let is_unread = snapshot
+                .missing
+                .contains(&MissingData::LogEndOffsets(broker));
             (gap.records.is_some() || is_unread).then_some(gap)
         })
 }
@@ -129,7 +131,10 @@ impl PlanGaps {
             let reading = snapshot.gap(&election.partition, leader, follower);
             let gap = reading.unwrap_or_default();
             let is_outdated = snapshot.unknown_gaps.contains(&election.partition);
-            let is_unread = is_outdated || snapshot.missing.contains(&MissingData::LogEnds(leader));
+            let is_unread = is_outdated
+                || snapshot
+                    .missing
+                    .contains(&MissingData::LogEndOffsets(leader));
 
             let state = *leaders
                 .entry(leader)
@@ -276,7 +281,7 @@ impl PlanGaps {
     }
 }
 
-/// Returns whether Tanist has no log end of the follower that Kafka would elect by itself.
+/// Returns whether Tanist has no log end offset of the follower that Kafka would elect by itself.
 ///
 /// Tanist cannot choose such a follower. It may only be slow to answer, and have all the records that
 /// Tanist's choice lacks.
@@ -292,8 +297,8 @@ fn is_kafkas_choice_unread(id: &PartitionId, plan: &Plan, context: &GuardContext
             && plan.failed_brokers().all(|(failed, _)| failed != *broker)
     });
     kafkas_choice.is_some_and(|broker| {
-        snapshot.log_ends.get(id, broker).is_none()
-            && snapshot.fresh_log_ends.get(id, broker).is_none()
+        snapshot.log_end_offsets.get(id, broker).is_none()
+            && snapshot.fresh_log_end_offsets.get(id, broker).is_none()
     })
 }
 

@@ -207,10 +207,9 @@ fn check_recovery(
         objections.insert(Objection::ClusterStateChanged);
     }
 
-    let has_better_copy = recovery
-        .others
-        .iter()
-        .any(|other| (other.copy.last_epoch, other.copy.log_end) > (best.last_epoch, best.log_end));
+    let has_better_copy = recovery.others.iter().any(|other| {
+        (other.copy.last_epoch, other.copy.log_end_offset) > (best.last_epoch, best.log_end_offset)
+    });
     if has_better_copy {
         objections.insert(Objection::TargetNotInSync {
             partition: id,

@@ -698,25 +698,25 @@ fn unknown_gap_of_an_unreachable_leader_needs_a_person() {
 }
 
 #[test]
-fn gray_leader_must_tell_its_log_ends_while_it_can() {
+fn gray_leader_must_tell_its_log_end_offsets_while_it_can() {
     let (mut plan, _, mut snapshot, policy) = allowed_plan(&cut_off_from_clients());
     let broker = BrokerId(1);
     plan.origin = Origin::Finding {
         kind: FindingKind::FollowersCutOff,
         broker,
     };
-    snapshot.log_ends = Default::default();
+    snapshot.log_end_offsets = Default::default();
     snapshot.reports.clear();
 
-    for tells_other_log_ends in [true, false] {
+    for tells_other_log_end_offsets in [true, false] {
         snapshot.missing.clear();
-        if !tells_other_log_ends {
-            snapshot.missing.insert(MissingData::LogEnds(broker));
+        if !tells_other_log_end_offsets {
+            snapshot.missing.insert(MissingData::LogEndOffsets(broker));
         }
         let objections = held(guard(&plan, None, &snapshot, &policy));
         assert_eq!(
             names(&objections).contains(&"GapUnknown"),
-            tells_other_log_ends
+            tells_other_log_end_offsets
         );
     }
 }

@@ -12,7 +12,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::plan::{
-    Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndsAge, RecordsAtRisk,
+    Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndOffsetsAge, RecordsAtRisk,
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{BrokerState, Partition, Topic};
@@ -139,8 +139,8 @@ fn choose<'a>(
 
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
-    let mut log_ends = snapshot.log_ends.sorted_lookup();
-    let mut fresh_log_ends = snapshot.fresh_log_ends.sorted_lookup();
+    let mut log_end_offsets = snapshot.log_end_offsets.sorted_lookup();
+    let mut fresh_log_end_offsets = snapshot.fresh_log_end_offsets.sorted_lookup();
     let mut records_in = snapshot.records_in_per_sec.sorted_lookup();
     let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
     let mut ends = Vec::new();
@@ -157,8 +157,8 @@ fn choose<'a>(
         ends.clear();
         ends.extend(partition.replicas.iter().map(|&broker| ReplicaEnds {
             broker,
-            regular: log_ends.get(id, broker),
-            fresh: fresh_log_ends.get(id, broker),
+            regular: log_end_offsets.get(id, broker),
+            fresh: fresh_log_end_offsets.get(id, broker),
         }));
 
         let kind = kind_of_topic(topic);
@@ -210,7 +210,7 @@ fn choose<'a>(
         let result = ChoiceResult {
             chosen: leader,
             kafka_choice,
-            log_ends: leader.and(Some(scored.log_ends)),
+            log_end_offsets: leader.and(Some(scored.log_end_offsets)),
             gives_up_records: records_given_up > 0,
         };
         groups.add(result, &candidates, *id, records_given_up);
@@ -305,7 +305,7 @@ struct ChoiceGroups(BTreeMap<(ChoiceResult, Vec<(BrokerId, CandidateResult)>), C
 struct ChoiceResult {
     chosen: Option<BrokerId>,
     kafka_choice: Option<BrokerId>,
-    log_ends: Option<LogEndsAge>,
+    log_end_offsets: Option<LogEndOffsetsAge>,
     gives_up_records: bool,
 }
 
@@ -358,7 +358,7 @@ impl ChoiceGroups {
                 chosen: result.chosen,
                 kafka_choice: result.kafka_choice,
                 candidates: group.candidates,
-                log_ends: result.log_ends,
+                log_end_offsets: result.log_end_offsets,
                 records_given_up: group.records_given_up,
             });
         }

@@ -1,8 +1,8 @@
 //! Compares the logs of a partition's surviving replicas.
 
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd};
-use tanist_model::failover::plan::LogEndsAge;
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset};
+use tanist_model::failover::plan::LogEndOffsetsAge;
 use tanist_model::kafka::metadata::Partition;
 
 /// Healthy followers differ by what one fetch brings: this much of the partition's traffic, or a
@@ -11,8 +11,8 @@ use tanist_model::kafka::metadata::Partition;
 const NOISE_MS: u64 = 100;
 const NOISE_RECORDS_MIN: u64 = 100;
 
-/// Old log ends can be read [`LOG_END_INTERVAL`] apart, and the traffic may have risen since it was
-/// measured. So they must differ by more than this too.
+/// Old log end offsets can be read [`LOG_END_OFFSET_INTERVAL`] apart, and the traffic may have
+/// risen since it was measured. So they must differ by more than this too.
 const OLD_NOISE_RECORDS_MIN: u64 = 10_000;
 
 /// What is known about the end of one replica's log.
@@ -20,30 +20,30 @@ const OLD_NOISE_RECORDS_MIN: u64 = 10_000;
 pub struct ReplicaEnds {
     pub broker: BrokerId,
     /// From the regular readings.
-    pub regular: Option<LogEnd>,
+    pub regular: Option<LogEndOffset>,
     /// From the read after the leader's failure.
-    pub fresh: Option<LogEnd>,
+    pub fresh: Option<LogEndOffset>,
 }
 
 impl ReplicaEnds {
-    /// Returns the fresh log end, or else the regular one.
-    pub fn best_known(&self) -> Option<LogEnd> {
+    /// Returns the fresh log end offset, or else the regular one.
+    pub fn best_known(&self) -> Option<LogEndOffset> {
         self.fresh.or(self.regular)
     }
 
     /// Returns the offset that is compared with others of this age. `None` if there is none from
     /// the partition's present leader epoch, because a log of an older epoch may have diverged.
-    pub fn offset(&self, age: LogEndsAge, partition: &Partition) -> Option<u64> {
+    pub fn offset(&self, age: LogEndOffsetsAge, partition: &Partition) -> Option<u64> {
         let fresh = comparable_offset(self.fresh, partition);
         match age {
-            LogEndsAge::Fresh => fresh,
-            LogEndsAge::Old => comparable_offset(self.regular, partition).or(fresh),
+            LogEndOffsetsAge::Fresh => fresh,
+            LogEndOffsetsAge::Old => comparable_offset(self.regular, partition).or(fresh),
         }
     }
 }
 
 /// An unknown epoch is accepted.
-fn comparable_offset(end: Option<LogEnd>, partition: &Partition) -> Option<u64> {
+fn comparable_offset(end: Option<LogEndOffset>, partition: &Partition) -> Option<u64> {
     let end = end?;
     let is_current = end
         .leader_epoch
@@ -51,17 +51,19 @@ fn comparable_offset(end: Option<LogEnd>, partition: &Partition) -> Option<u64> 
     is_current.then_some(end.offset.0)
 }
 
-/// Returns by how many records the log ends of two healthy followers can differ.
-pub fn noise_records(age: LogEndsAge, records_per_s: u64) -> u64 {
+/// Returns by how many records the log end offsets of two healthy followers can differ.
+pub fn noise_records(age: LogEndOffsetsAge, records_per_s: u64) -> u64 {
     match age {
-        LogEndsAge::Fresh => (records_per_s.saturating_mul(NOISE_MS) / 1000).max(NOISE_RECORDS_MIN),
-        LogEndsAge::Old => records_per_s
-            .saturating_mul(LOG_END_INTERVAL.as_secs())
+        LogEndOffsetsAge::Fresh => {
+            (records_per_s.saturating_mul(NOISE_MS) / 1000).max(NOISE_RECORDS_MIN)
+        }
+        LogEndOffsetsAge::Old => records_per_s
+            .saturating_mul(LOG_END_OFFSET_INTERVAL.as_secs())
             .max(OLD_NOISE_RECORDS_MIN),
     }
 }
 
-/// Returns which log ends of these eligible replicas can be compared.
+/// Returns which log end offsets of these eligible replicas can be compared.
 ///
 /// Each must have a fresh one, because a follower would otherwise seem to lag only for its late
 /// answer. Fresh ones also expire when the logs have grown since. That happens if the leader still
@@ -70,24 +72,24 @@ pub(super) fn usable_age<'a>(
     eligible: impl Iterator<Item = &'a ReplicaEnds> + Clone,
     partition: &Partition,
     records_per_s: u64,
-) -> LogEndsAge {
+) -> LogEndOffsetsAge {
     if eligible.clone().any(|ends| ends.fresh.is_none()) {
-        return LogEndsAge::Old;
+        return LogEndOffsetsAge::Old;
     }
 
-    let at_failure = longest(eligible.clone(), LogEndsAge::Fresh, partition);
-    let grown_by = longest(eligible, LogEndsAge::Old, partition).saturating_sub(at_failure);
-    if grown_by > noise_records(LogEndsAge::Fresh, records_per_s) {
-        LogEndsAge::Old
+    let at_failure = longest(eligible.clone(), LogEndOffsetsAge::Fresh, partition);
+    let grown_by = longest(eligible, LogEndOffsetsAge::Old, partition).saturating_sub(at_failure);
+    if grown_by > noise_records(LogEndOffsetsAge::Fresh, records_per_s) {
+        LogEndOffsetsAge::Old
     } else {
-        LogEndsAge::Fresh
+        LogEndOffsetsAge::Fresh
     }
 }
 
 /// Returns the end of the longest log, or 0 if none can be compared.
 pub(super) fn longest<'a>(
     replicas: impl Iterator<Item = &'a ReplicaEnds>,
-    age: LogEndsAge,
+    age: LogEndOffsetsAge,
     partition: &Partition,
 ) -> u64 {
     replicas

@@ -7,7 +7,7 @@ use crate::evaluate::evaluate;
 use crate::fixture::{PLAIN, REFUSED, crashed, parse, show, show_choices};
 use crate::plan::plan_for;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::failover::plan::{LeaderChoice, LogEndsAge};
+use tanist_model::failover::plan::{LeaderChoice, LogEndOffsetsAge};
 
 /// Compares the candidates with `expected`. `extra` is added to a cluster in which b1 refuses
 /// connections.
@@ -22,7 +22,7 @@ fn check(extra: &str, expected: Expect) {
     expected.assert_eq(&show_choices(&plan));
 }
 
-/// b2 lacks 1,280 records of each partition, which only the fresh log ends show.
+/// b2 lacks 1,280 records of each partition, which only the fresh log end offsets show.
 const B2_LAGS: &str = "fresh p0..p5 2=1000 3=2280\n";
 
 /// Returns the choices after a crash of b1.
@@ -126,7 +126,7 @@ fn longer_log_of_an_older_epoch_does_not_win() {
 }
 
 #[test]
-fn old_log_ends_count_only_for_a_large_lag() {
+fn old_log_end_offsets_count_only_for_a_large_lag() {
     for (extra, expected) in [
         ("ends p0..p5 2=1000 3=11000\n", [3, 3]),
         ("ends p0..p5 2=1000 3=11001\n", [0, 6]),
@@ -138,7 +138,11 @@ fn old_log_ends_count_only_for_a_large_lag() {
         ("fresh p0..p5 2=100 3=500\n", [3, 3]),
     ] {
         assert_eq!(shares(extra), expected, "{extra}");
-        assert_eq!(choices(extra)[0].log_ends, Some(LogEndsAge::Old), "{extra}");
+        assert_eq!(
+            choices(extra)[0].log_end_offsets,
+            Some(LogEndOffsetsAge::Old),
+            "{extra}"
+        );
     }
 }
 

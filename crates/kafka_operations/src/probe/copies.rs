@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, LogEnd, OffsetsReading,
+    CopiesReading, CopyAnswer, Fact, LogEndOffset, OffsetsReading,
 };
 
 /// What a broker has told about its copies, with the leader epoch for which each answer holds.
@@ -23,7 +23,7 @@ pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>;
 pub(super) struct LeaderlessLogs {
     epochs: BTreeMap<PartitionId, LeaderEpoch>,
     /// `None` if the broker has not answered.
-    log_ends: Option<BTreeMap<PartitionId, LogEnd>>,
+    log_end_offsets: Option<BTreeMap<PartitionId, LogEndOffset>>,
 }
 
 impl<N: Network> Client<N> {
@@ -47,12 +47,15 @@ impl<N: Network> Client<N> {
             return None;
         }
 
-        let log_ends = reading.map(|reading| reading.log_ends.clone());
-        Some(LeaderlessLogs { epochs, log_ends })
+        let log_end_offsets = reading.map(|reading| reading.log_end_offsets.clone());
+        Some(LeaderlessLogs {
+            epochs,
+            log_end_offsets,
+        })
     }
 
-    /// Reports and returns a broker's copies of the partitions without a leader. Their log ends
-    /// were requested at `sent_at`.
+    /// Reports and returns a broker's copies of the partitions without a leader. Their log end
+    /// offsets were requested at `sent_at`.
     ///
     /// No log grows without a leader, so the copies in `known` are not read again.
     pub(super) async fn read_copies(
@@ -66,7 +69,7 @@ impl<N: Network> Client<N> {
         let mut searches = BTreeMap::new();
         for (id, epoch) in logs.epochs {
             let earlier = known.get(&id).filter(|(read_in, _)| *read_in == epoch);
-            let Some(log_ends) = &logs.log_ends else {
+            let Some(log_end_offsets) = &logs.log_end_offsets else {
                 // A broker that is slow for a moment still has its copy. If that were forgotten, a
                 // plan would elect a worse one, and Kafka would erase the better one.
                 copies.insert(
@@ -75,27 +78,32 @@ impl<N: Network> Client<N> {
                 );
                 continue;
             };
-            let Some(log_end) = log_ends.get(&id) else {
+            let Some(log_end_offset) = log_end_offsets.get(&id) else {
                 copies.insert(id, (epoch, CopyAnswer::NoAnswer));
                 continue;
             };
             // A broker that knows another epoch may still copy or accept records.
-            if log_end.leader_epoch.is_some_and(|applied| applied != epoch) {
+            if log_end_offset
+                .leader_epoch
+                .is_some_and(|applied| applied != epoch)
+            {
                 continue;
             }
 
             match earlier {
-                Some(same @ (_, CopyAnswer::Described(copy))) if copy.log_end == log_end.offset => {
+                Some(same @ (_, CopyAnswer::Described(copy)))
+                    if copy.log_end_offset == log_end_offset.offset =>
+                {
                     copies.insert(id, same.clone());
                 }
                 _ => {
-                    searches.insert(id, EpochSearch::new(broker, epoch, log_end.offset));
+                    searches.insert(id, EpochSearch::new(broker, epoch, log_end_offset.offset));
                 }
             }
         }
 
         copies.extend(self.search_epochs(broker, searches).await);
-        if logs.log_ends.is_some() {
+        if logs.log_end_offsets.is_some() {
             self.add_open_transactions(broker, &mut copies).await;
         }
 
@@ -193,19 +201,19 @@ struct EpochSearch {
 
 impl EpochSearch {
     /// No log contains the present epoch, because it has had no leader.
-    fn new(broker: BrokerId, present_epoch: LeaderEpoch, log_end: Offset) -> Self {
+    fn new(broker: BrokerId, present_epoch: LeaderEpoch, log_end_offset: Offset) -> Self {
         Self {
             present_epoch,
             copy: SurvivingCopy {
                 broker,
                 last_epoch: None,
                 last_epoch_start: Offset(0),
-                log_end,
+                log_end_offset,
                 high_watermark: Offset(0),
                 open_transactions: None,
             },
             // An empty log must rank last, even if it has led for a moment.
-            too_new: if log_end == Offset(0) {
+            too_new: if log_end_offset == Offset(0) {
                 0
             } else {
                 present_epoch.0
@@ -233,7 +241,8 @@ impl EpochSearch {
         };
 
         if self.copy.last_epoch.is_some_and(|last| asked < last) {
-            self.copy.last_epoch_start = answer.map_or(self.copy.log_end, |answer| answer.end);
+            self.copy.last_epoch_start =
+                answer.map_or(self.copy.log_end_offset, |answer| answer.end);
             self.has_epoch_start = true;
         } else if let Some(answer) = answer {
             self.copy.last_epoch = Some(asked);

@@ -79,10 +79,10 @@ impl<N: Network> Client<N> {
                     // A combined node is a voter and a broker. A standby controller can be an
                     // observer without being a broker.
                     let brokers = self.known.brokers();
-                    reading.log_ends.retain(|id, _| brokers.contains(id));
+                    reading.log_end_offsets.retain(|id, _| brokers.contains(id));
                     self.known.learn_log_followers(&reading);
                     self.schedule().note_metadata_log(
-                        reading.controller_log_end,
+                        reading.controller_log_end_offset,
                         reading.sent_at,
                         self.network.now(),
                     );

@@ -1,4 +1,4 @@
-//! Reads the log ends and the log directories of each broker.
+//! Reads the log end offsets and the log directories of each broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, FreshLogEndsReading, LogEnd, OffsetsReading, ProbeError, ProbeKind,
+    Fact, FreshLogEndOffsetsReading, LogEndOffset, OffsetsReading, ProbeError, ProbeKind,
 };
 use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
 
 const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What the regular readings have last shown of each replica of one broker.
-type LastLogEnds = BTreeMap<PartitionId, LastLogEnd>;
+type LastLogEndOffsets = BTreeMap<PartitionId, LastLogEndOffset>;
 
 #[derive(Debug, Clone, Copy)]
-struct LastLogEnd {
-    end: LogEnd,
+struct LastLogEndOffset {
+    end: LogEndOffset,
     /// Whether the reading before has shown the same.
     is_unchanged: bool,
 }
@@ -34,13 +34,14 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads the log ends of a broker regularly. If it has many replicas, the idle ones take turns.
-    pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
+    /// Reads the log end offsets of a broker regularly. If it has many replicas, the idle ones take
+    /// turns.
+    pub(super) async fn watch_log_end_offsets(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_metadata().await;
         let mut unreadable_before = 0;
         let mut copies = Arc::default();
         let mut round: usize = 0;
-        let mut last_ends = LastLogEnds::new();
+        let mut last_ends = LastLogEndOffsets::new();
         loop {
             self.wait_for_takeover().await;
             let due_at = self.network.now();
@@ -58,12 +59,12 @@ impl<N: Network> Client<N> {
             if let Some(reading) = reading {
                 // Without an answer, the same idle replicas have their turn again.
                 round = round.wrapping_add(1);
-                self.note_log_ends(&asked, &reading, &mut last_ends);
-                let unreadable = asked.len().saturating_sub(reading.log_ends.len());
+                self.note_log_end_offsets(&asked, &reading, &mut last_ends);
+                let unreadable = asked.len().saturating_sub(reading.log_end_offsets.len());
                 self.network.report(Fact::Offsets(reading)).await;
 
-                // Replicas in a failed log directory have no log end. The regular reading of the
-                // directories would show the failure or the repair much later.
+                // Replicas in a failed log directory have no log end offset. The regular reading of
+                // the directories would show the failure or the repair much later.
                 let is_repaired = unreadable == 0 && unreadable_before > 0;
                 if unreadable > unreadable_before || is_repaired {
                     self.known.count_request(broker, self.network.now());
@@ -86,7 +87,7 @@ impl<N: Network> Client<N> {
         &self,
         broker: BrokerId,
         round: usize,
-        last_ends: &mut LastLogEnds,
+        last_ends: &mut LastLogEndOffsets,
     ) -> Vec<PartitionId> {
         let now = self.network.now();
         let metadata = self.known.metadata().unwrap_or_default();
@@ -123,22 +124,22 @@ impl<N: Network> Client<N> {
     }
 
     /// Notes which partitions have traffic, so that the next rounds read all their replicas.
-    fn note_log_ends(
+    fn note_log_end_offsets(
         &self,
         asked: &[PartitionId],
         reading: &OffsetsReading,
-        last_ends: &mut LastLogEnds,
+        last_ends: &mut LastLogEndOffsets,
     ) {
         let mut schedule = self.schedule();
         for id in asked {
-            let Some(&end) = reading.log_ends.get(id) else {
+            let Some(&end) = reading.log_end_offsets.get(id) else {
                 last_ends.remove(id);
                 continue;
             };
 
             let before = last_ends.get(id).map(|last| last.end);
             let is_unchanged = before == Some(end);
-            last_ends.insert(*id, LastLogEnd { end, is_unchanged });
+            last_ends.insert(*id, LastLogEndOffset { end, is_unchanged });
 
             let high_watermark = reading.high_watermarks.get(id);
             if before.is_some_and(|before| before.offset != end.offset)
@@ -162,8 +163,8 @@ impl<N: Network> Client<N> {
         led
     }
 
-    /// Reads the log ends of these partitions once, from all brokers that are not excluded.
-    pub(super) fn probe_log_ends(
+    /// Reads the log end offsets of these partitions once, from all brokers that are not excluded.
+    pub(super) fn probe_log_end_offsets(
         self: &Arc<Self>,
         excluded: &BTreeSet<BrokerId>,
         partitions: &BTreeSet<PartitionId>,
@@ -188,8 +189,8 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads the log ends of these partitions from one broker, and the high watermarks of those
-    /// that it leads.
+    /// Reads the log end offsets of these partitions from one broker, and the high watermarks of
+    /// those that it leads.
     pub(super) async fn probe_sample(&self, broker: BrokerId, partitions: BTreeSet<PartitionId>) {
         let hosted: Vec<PartitionId> = partitions.into_iter().collect();
         let led = self.led_by(broker, &hosted);
@@ -201,8 +202,9 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads log ends for a failover. Errors give an empty reading, so that it waits no longer.
-    pub(super) async fn probe_fresh_log_ends(
+    /// Reads log end offsets for a failover. Errors give an empty reading, so that it waits no
+    /// longer.
+    pub(super) async fn probe_fresh_log_end_offsets(
         &self,
         read: u64,
         follower: BrokerId,
@@ -228,13 +230,15 @@ impl<N: Network> Client<N> {
                 self.network.report(Fact::Sample(answer.clone())).await;
             }
 
-            let log_ends = answer.map(|answer| answer.log_ends).unwrap_or_default();
-            let reading = FreshLogEndsReading {
+            let log_end_offsets = answer
+                .map(|answer| answer.log_end_offsets)
+                .unwrap_or_default();
+            let reading = FreshLogEndOffsetsReading {
                 read,
                 follower,
-                log_ends,
+                log_end_offsets,
             };
-            self.network.report(Fact::FreshLogEnds(reading)).await;
+            self.network.report(Fact::FreshLogEndOffsets(reading)).await;
         }
     }
 

@@ -123,7 +123,8 @@ pub enum ModeSource {
 pub enum Ability {
     ReadMetadata,
     ReadTopicSettings,
-    ReadLogEnds,
+    #[serde(rename = "read_log_ends")]
+    ReadLogEndOffsets,
     ReadQuorum,
     ReadReassignments,
     ReadLogDirs,
@@ -178,7 +179,7 @@ impl Ability {
     pub const ALL: [Self; 13] = [
         Self::ReadMetadata,
         Self::ReadTopicSettings,
-        Self::ReadLogEnds,
+        Self::ReadLogEndOffsets,
         Self::ReadQuorum,
         Self::ReadReassignments,
         Self::ReadLogDirs,
@@ -194,7 +195,7 @@ impl Ability {
     /// Returns the operation and the resource of the ACL that it needs.
     pub fn right(self) -> (&'static str, &'static str) {
         match self {
-            Self::ReadMetadata | Self::ReadLogEnds => ("Describe", "all topics"),
+            Self::ReadMetadata | Self::ReadLogEndOffsets => ("Describe", "all topics"),
             Self::ReadTopicSettings => ("DescribeConfigs", "all topics"),
             Self::ReadQuorum | Self::ReadReassignments | Self::ReadLogDirs => {
                 ("Describe", "the cluster")

@@ -44,8 +44,8 @@ pub struct WhatIfView {
     /// Tanist's nodes that fail too, according to `node.shares_host_with`. The forecast assumes
     /// that all others go on. `None` if the failure concerns only brokers, and not their hosts.
     pub lost_nodes: Option<BTreeSet<NodeId>>,
-    /// How many in-sync replicas are so new that their log ends are not known. The forecast takes
-    /// them to be as long as the others.
+    /// How many in-sync replicas are so new that their log end offsets are not known. The forecast
+    /// takes them to be as long as the others.
     pub unread_replicas: usize,
     /// One for each failed broker that works now, in the order in which Tanist would decide.
     pub decisions: Vec<ForecastDecision>,

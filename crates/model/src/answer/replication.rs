@@ -15,8 +15,8 @@ use crate::operator::query::PartitionProblem;
 /// A replica counts as lagging if it is this far behind its leader.
 /// How far a replica may be behind its leader before it counts as lagging.
 ///
-/// The log ends are read every 5 s, so a shorter lag cannot be told from the time between two
-/// readings.
+/// The log end offsets are read every 5 s, so a shorter lag cannot be told from the time between
+/// two readings.
 pub const LAGGING_AFTER: Duration = Duration::from_secs(5);
 
 /// How far a replica or a consumer group is behind a leader. Zero if it has all records that the
@@ -59,7 +59,7 @@ pub struct BrokerReplicasView {
     /// Replicas outside the ISR.
     pub replicas_out_of_sync: u32,
     /// The lag of the replica that is farthest behind. `None` if the broker has not reported its
-    /// log ends recently.
+    /// log end offsets recently.
     pub lag: Option<Lag>,
     /// The partition of that replica. `None` if no replica lags.
     pub slowest_partition: Option<String>,
@@ -127,7 +127,7 @@ pub struct PartitionView {
 pub struct ReplicaView {
     pub broker: BrokerId,
     pub in_sync: bool,
-    /// `None` for the leader, and if the broker has not reported its log ends recently.
+    /// `None` for the leader, and if the broker has not reported its log end offsets recently.
     pub lag: Option<Lag>,
 }
 

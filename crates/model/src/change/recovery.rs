@@ -33,7 +33,8 @@ pub struct SurvivingCopy {
     pub last_epoch: Option<LeaderEpoch>,
     /// Where that epoch begins. Logs without this epoch have other records from here on, or none.
     pub last_epoch_start: Offset,
-    pub log_end: Offset,
+    #[serde(rename = "log_end")]
+    pub log_end_offset: Offset,
     /// This replica knows that the records before this offset were acknowledged. Later ones may
     /// have been, too.
     pub high_watermark: Offset,
@@ -48,7 +49,7 @@ impl SurvivingCopy {
     /// The epoch counts first. A former leader can have a long log of records that no follower has
     /// copied, and lack those that its successor has acknowledged.
     pub fn rank(&self) -> (Option<LeaderEpoch>, Offset) {
-        (self.last_epoch, self.log_end)
+        (self.last_epoch, self.log_end_offset)
     }
 }
 

@@ -22,8 +22,8 @@ use crate::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignme
 /// Time between two pings of a broker.
 pub const PING_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Time between two regular readings of a broker's log ends.
-pub const LOG_END_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two regular readings of a broker's log end offsets.
+pub const LOG_END_OFFSET_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The longest time between two regular readings of a broker's log directories.
 pub const LOG_DIRS_INTERVAL_MAX: Duration = Duration::from_mins(2);
@@ -71,7 +71,7 @@ pub enum Fact {
     Offsets(OffsetsReading),
     /// The answer of one broker to [`ProbeRequest::Sample`].
     Sample(OffsetsReading),
-    FreshLogEnds(FreshLogEndsReading),
+    FreshLogEndOffsets(FreshLogEndOffsetsReading),
     Copies(CopiesReading),
     /// The broker has passed a request on to the active controller, and has returned the answer.
     Forwarded {
@@ -128,7 +128,7 @@ impl Fact {
             | Self::Quorum(_)
             | Self::Offsets(_)
             | Self::Sample(_)
-            | Self::FreshLogEnds(_)
+            | Self::FreshLogEndOffsets(_)
             | Self::Copies(_)
             | Self::Forwarded { .. }
             | Self::LogDirs(_)
@@ -196,12 +196,12 @@ pub enum ProbeRequest {
         excluded: BTreeSet<BrokerId>,
         partitions: BTreeSet<PartitionId>,
     },
-    /// The log ends of a few partitions on each of these brokers, with the high watermarks of those
-    /// that it leads.
+    /// The log end offsets of a few partitions on each of these brokers, with the high watermarks
+    /// of those that it leads.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
-    /// The log ends of a follower whose leader is failing, or of that leader itself. The answer of
-    /// a leader is also a [`Fact::Sample`].
-    FreshLogEnds {
+    /// The log end offsets of a follower whose leader is failing, or of that leader itself. The
+    /// answer of a leader is also a [`Fact::Sample`].
+    FreshLogEndOffsets {
         /// The answers repeat this number.
         read: u64,
         follower: BrokerId,
@@ -346,9 +346,9 @@ pub struct QuorumReading {
     /// written.
     pub controller_epoch: ControllerEpoch,
     pub high_watermark: Offset,
-    pub controller_log_end: Offset,
+    pub controller_log_end_offset: Offset,
     /// Each broker's position in the metadata log. A broker that is missing here lags.
-    pub log_ends: BTreeMap<BrokerId, Offset>,
+    pub log_end_offsets: BTreeMap<BrokerId, Offset>,
     /// All controllers that vote, and how long ago each of them last fetched from the active one.
     /// `None` if it has not fetched since the last election.
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
@@ -359,22 +359,22 @@ pub struct QuorumReading {
 pub struct OffsetsReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
-    pub log_ends: BTreeMap<PartitionId, LogEnd>,
+    pub log_end_offsets: BTreeMap<PartitionId, LogEndOffset>,
     /// Of partitions that the broker leads. All in-sync replicas have the records before this
-    /// offset. Empty if only log ends were read.
+    /// offset. Empty if only log end offsets were read.
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
     /// Partitions whose leader does not tell its high watermark, because that has not reached the
     /// start of its epoch (KIP-207). No write with `acks=all` has succeeded in that epoch.
     pub withheld: BTreeSet<PartitionId>,
 }
 
-/// The answer to one request of [`ProbeRequest::FreshLogEnds`].
+/// The answer to one request of [`ProbeRequest::FreshLogEndOffsets`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FreshLogEndsReading {
+pub struct FreshLogEndOffsetsReading {
     pub read: u64,
     pub follower: BrokerId,
     /// Empty if the request has failed.
-    pub log_ends: BTreeMap<PartitionId, LogEnd>,
+    pub log_end_offsets: BTreeMap<PartitionId, LogEndOffset>,
 }
 
 /// What one broker has told about its replicas of all partitions without a leader.
@@ -383,7 +383,7 @@ pub struct CopiesReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
     /// With the leader epoch for which each answer holds. A partition is missing if the broker has
-    /// told its log end, but not its epochs.
+    /// told its log end offset, but not its epochs.
     pub copies: Arc<BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>>,
 }
 
@@ -393,23 +393,23 @@ pub enum CopyAnswer {
     Described(SurvivingCopy),
     /// Tanist may not read the epochs.
     Denied,
-    /// The broker has not told its log end.
+    /// The broker has not told its log end offset.
     NoAnswer,
 }
 
 /// The log end offset of one replica, as its broker has reported it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-pub struct LogEnd {
+pub struct LogEndOffset {
     pub offset: Offset,
     /// The leader epoch that the broker has applied. Compare offsets only if these epochs are equal
     /// and current.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-schema_as!((Offset, Option<LeaderEpoch>): LogEnd);
+schema_as!((Offset, Option<LeaderEpoch>): LogEndOffset);
 
 /// Written as `[offset, leader epoch]`, because a record can contain thousands of these.
-impl Serialize for LogEnd {
+impl Serialize for LogEndOffset {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.offset, self.leader_epoch).serialize(serializer)
     }
@@ -630,7 +630,7 @@ impl MetadataLagState {
     }
 }
 
-/// Whether clients can write to the broker's partitions. Its followers' log ends show it.
+/// Whether clients can write to the broker's partitions. Its followers' log end offsets show it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]

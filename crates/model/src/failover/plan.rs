@@ -22,8 +22,8 @@ use crate::change::plan::{ChangeStage, ChangeStep};
 use crate::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
 
 pub use choice::{
-    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
-    Score,
+    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndOffsetsAge,
+    Promotion, Score,
 };
 pub use reason::{Drawback, LargestLag, Reasons, WinReason};
 

@@ -14,7 +14,7 @@ use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR,
 use super::copying::{CopyObstacle, ExhaustedThrottle, StuckRemedy};
 use super::fast_failover::KafkaRelease;
 use super::gap::Gap;
-use super::observation::{LogEnd, ProbeError, ProbeKind, ReadScope, Report};
+use super::observation::{LogEndOffset, ProbeError, ProbeKind, ReadScope, Report};
 use super::plan::Purpose;
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use crate::basics::json::is_default;
@@ -49,10 +49,13 @@ pub struct Snapshot {
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
     /// From the regular readings, which are some seconds old. Idle replicas of large brokers can
     /// be missing.
-    pub log_ends: PerReplica<LogEnd>,
-    /// The log ends of in-sync followers, read after the first sign that their leader has failed.
+    #[serde(rename = "log_ends")]
+    pub log_end_offsets: PerReplica<LogEndOffset>,
+    /// The log end offsets of in-sync followers, read after the first sign that their leader has
+    /// failed.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
-    pub fresh_log_ends: PerReplica<LogEnd>,
+    #[serde(rename = "fresh_log_ends")]
+    pub fresh_log_end_offsets: PerReplica<LogEndOffset>,
     /// What in-sync followers lack of their leaders' logs. Those that lack nothing are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub gaps: PerReplica<Gap>,
@@ -142,7 +145,7 @@ impl Snapshot {
 
     /// Returns what a follower lacks, or `None` if there is no recent reading of `leader`.
     pub fn gap(&self, id: &PartitionId, leader: BrokerId, follower: BrokerId) -> Option<Gap> {
-        let is_read = self.log_ends.get(id, leader).is_some();
+        let is_read = self.log_end_offsets.get(id, leader).is_some();
         self.gaps.get(id, follower).or(is_read.then(Gap::default))
     }
 
@@ -271,7 +274,8 @@ pub enum MissingData {
     Report(NodeId),
     #[serde(rename = "topology")]
     ClusterMetadata,
-    LogEnds(BrokerId),
+    #[serde(rename = "log_ends")]
+    LogEndOffsets(BrokerId),
     Probe(ProbeKind, ProbeError),
     /// The effective `min.insync.replicas` of some topics is unknown.
     MinIsr,

@@ -187,7 +187,7 @@ pub enum AnsweredBy {
     AnyController,
     /// The leader's controller, which can change something.
     LeadersController,
-    /// The leader's monitor. Only that has recent log ends and the consumer groups.
+    /// The leader's monitor. Only that has recent log end offsets and the consumer groups.
     LeadersMonitor,
     /// This node's copy of the audit log.
     AuditLog,

@@ -467,7 +467,8 @@ impl Readings {
 
     /// Notes from which leaders a broker has copied. Must be called after each of its readings.
     pub(super) fn note_copying(&mut self, follower: BrokerId) {
-        let (Some(current), Some(logs)) = (&self.metadata, self.log_ends.get(&follower)) else {
+        let (Some(current), Some(logs)) = (&self.metadata, self.log_end_offsets.get(&follower))
+        else {
             return;
         };
 
@@ -532,7 +533,7 @@ impl Readings {
             let read_at = waits
                 .iter()
                 .filter(|(_, wait)| wait.is_known && self.copy_table.has_copied(pair, wait.since))
-                .filter_map(|(id, _)| Some(self.log_end(id, pair.follower)?.1))
+                .filter_map(|(id, _)| Some(self.log_end_offset(id, pair.follower)?.1))
                 .max();
             let Some(read_at) = read_at else { continue };
 
@@ -574,7 +575,7 @@ impl Readings {
 
             waiting.others_copy = others.any(|follower| {
                 let is_log_old = self
-                    .log_ends
+                    .log_end_offsets
                     .get(&follower)
                     .is_some_and(|logs| logs.has_outlasted_epoch(&waiting.id));
                 let is_log_proof = !is_log_old && !leaders_without_followers.contains(&leader);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::is_led_by;
 use super::log_dirs::BrokerLogDirs;
-use super::log_ends::per_second;
+use super::log_end_offsets::per_second;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::disks::Disks;
 use super::is_led_by;
-use super::log_ends::{RATE_INTERVAL_MIN, per_second};
+use super::log_end_offsets::{RATE_INTERVAL_MIN, per_second};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LogDirState, LogDirsReading};

@@ -1,9 +1,9 @@
 //! Notices that a new leader lacks acknowledged records: after an unclean election, or if its disk
 //! was empty.
 //!
-//! New records take the offsets of lost ones, so the log end soon hides a loss. The end of the old
-//! leader's epoch in the new leader's log does not move (KIP-101). After a clean election, it is
-//! never below a high watermark of that epoch.
+//! New records take the offsets of lost ones, so the log end offset soon hides a loss. The end of
+//! the old leader's epoch in the new leader's log does not move (KIP-101). After a clean election,
+//! it is never below a high watermark of that epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ struct AcknowledgedLog {
 }
 
 impl Acknowledged {
-    /// Stores a reading of a leader, and returns the losses that its log ends already show.
+    /// Stores a reading of a leader, and returns the losses that its log end offsets already show.
     pub(super) fn note(
         &mut self,
         reading: &OffsetsReading,
@@ -49,15 +49,17 @@ impl Acknowledged {
         let unchecked = Arc::make_mut(&mut self.unchecked);
         let mut lost = Vec::new();
         for (id, high_watermark) in &reading.high_watermarks {
-            let Some((epoch, log_end)) = leaders_log_end(id, reading, metadata) else {
+            let Some((epoch, log_end_offset)) = leaders_log_end_offset(id, reading, metadata)
+            else {
                 continue;
             };
 
             let log = AcknowledgedLog {
                 leader: reading.broker,
                 epoch,
-                // The high watermark is read after the log end, and perhaps in a later epoch.
-                high_watermark: log_end.min(*high_watermark),
+                // The high watermark is read after the log end offset, and perhaps in a later
+                // epoch.
+                high_watermark: log_end_offset.min(*high_watermark),
                 epoch_ends: Vec::new(),
             };
             let known = newest.entry(*id).or_insert_with(|| log.clone());
@@ -69,7 +71,7 @@ impl Acknowledged {
             }
 
             let old = std::mem::replace(known, log);
-            if let Some(loss) = old.loss_from(log_end, reading.broker, reading.sent_at) {
+            if let Some(loss) = old.loss_from(log_end_offset, reading.broker, reading.sent_at) {
                 lost.push((*id, loss));
             }
             if old.high_watermark > Offset(0) {
@@ -180,14 +182,15 @@ impl AcknowledgedLog {
     }
 }
 
-/// Returns the epoch and the log end in a reading, if its broker is the leader of that epoch.
-fn leaders_log_end(
+/// Returns the epoch and the log end offset in a reading, if its broker is the leader of that
+/// epoch.
+fn leaders_log_end_offset(
     id: &PartitionId,
     reading: &OffsetsReading,
     metadata: &ClusterMetadata,
 ) -> Option<(LeaderEpoch, Offset)> {
     let partition = metadata.partitions.get(id)?;
-    let end = reading.log_ends.get(id)?;
+    let end = reading.log_end_offsets.get(id)?;
     let epoch = end.leader_epoch?;
 
     let leads = partition.leader == Some(reading.broker) && partition.leader_epoch == epoch;
@@ -199,7 +202,7 @@ mod tests {
     use super::*;
     use crate::readings::Readings;
     use tanist_failover::fixture::{metadata_reading, offsets_reading, partition};
-    use tanist_model::failover::observation::{Fact, LogEnd, Observation, ProbeRequest};
+    use tanist_model::failover::observation::{Fact, LogEndOffset, Observation, ProbeRequest};
 
     const NOW: Timestamp = Timestamp(1);
 
@@ -208,15 +211,15 @@ mod tests {
         readings: &mut Readings,
         leader: i32,
         epoch: i32,
-        log_end: u64,
+        log_end_offset: u64,
         high_watermark: u64,
     ) -> Option<ProbeRequest> {
         let brokers = "broker b1\nbroker b2\nbroker b3";
         let cluster = format!("{brokers}\np0 led b{leader} of 1,2,3 isr {leader} e {epoch}\n");
         readings.note_metadata(&metadata_reading(&cluster, NOW));
 
-        let end = LogEnd {
-            offset: Offset(log_end),
+        let end = LogEndOffset {
+            offset: Offset(log_end_offset),
             leader_epoch: Some(LeaderEpoch(epoch)),
         };
         let mut reading = offsets_reading(leader, NOW, [(partition(0), end)].into());

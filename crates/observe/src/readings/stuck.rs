@@ -11,11 +11,11 @@ use tanist_failover::timing::STOPPED_AFTER;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::StuckRemedy;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, OffsetsReading};
 use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// If writes still wait after an election, three readings of the new leader show that.
-const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
+const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(3);
 
 impl Readings {
     /// Returns what can end the wait of each stuck partition, and of those that wait behind it.
@@ -71,14 +71,17 @@ impl Readings {
 
     /// Returns whether a log has not grown since the first reading after this time.
     fn has_stood_still(&self, broker: BrokerId, id: &PartitionId, since: Timestamp) -> bool {
-        self.log_ends
+        self.log_end_offsets
             .get(&broker)
-            .is_some_and(|own| own.has_stood_still_since(id, since.plus(LOG_END_INTERVAL)))
+            .is_some_and(|own| own.has_stood_still_since(id, since.plus(LOG_END_OFFSET_INTERVAL)))
     }
 
     /// A leader's log that still grows has producers with acks=1, which do not wait for anything.
     fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
-        let still_for = self.log_ends.get(&leader).and_then(|own| own.still_for(id));
+        let still_for = self
+            .log_end_offsets
+            .get(&leader)
+            .and_then(|own| own.still_for(id));
         still_for.is_some_and(|still_for| still_for >= STOPPED_AFTER)
     }
 

@@ -6,7 +6,7 @@ use tanist_failover::fixture::{
 };
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
 use tanist_model::failover::copying::StuckRemedy;
-use tanist_model::failover::observation::LogEnd;
+use tanist_model::failover::observation::LogEndOffset;
 
 fn at(ms: u64) -> Timestamp {
     Timestamp(1000 * ms)
@@ -53,14 +53,14 @@ fn metadata_answer_older_than_the_last_one_is_ignored() {
 }
 
 #[test]
-fn answer_for_some_partitions_keeps_the_other_log_ends() {
+fn answer_for_some_partitions_keeps_the_other_log_end_offsets() {
     let reading = |sent_at, number, offset| {
         offsets_reading(
             2,
             sent_at,
             [(
                 partition(number),
-                LogEnd {
+                LogEndOffset {
                     offset: Offset(offset),
                     leader_epoch: None,
                 },
@@ -74,7 +74,7 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
     readings.note_offsets(&reading(at(3), 1, 20));
     readings.note_offsets(&reading(at(2), 1, 19));
     let since = |ms| -> Vec<(i32, u64)> {
-        let ends = readings.log_ends[&BrokerId(2)].since(at(ms));
+        let ends = readings.log_end_offsets[&BrokerId(2)].since(at(ms));
         ends.iter()
             .map(|(id, end)| (id.number, end.offset.0))
             .collect()
@@ -86,8 +86,8 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
 }
 
 #[test]
-fn log_ends_of_deleted_topics_are_dropped() {
-    let end = LogEnd {
+fn log_end_offsets_of_deleted_topics_are_dropped() {
+    let end = LogEndOffset {
         offset: Offset(5),
         leader_epoch: None,
     };
@@ -102,7 +102,7 @@ fn log_ends_of_deleted_topics_are_dropped() {
 
     readings.note_metadata(&metadata_reading(PLAIN, at(1)));
     readings.note_offsets(&reading_of(0..=6));
-    let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
+    let count = |readings: &Readings| readings.log_end_offsets[&BrokerId(2)].since(at(0)).len();
     assert_eq!(count(&readings), 6, "partition 6 does not exist yet");
     readings.note_metadata(&metadata_reading(
         &format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n"),
@@ -116,16 +116,16 @@ fn log_ends_of_deleted_topics_are_dropped() {
 fn last_growth_rate_is_kept_when_a_log_stops_growing() {
     let mut readings = Readings::default();
     let mut rate = |ms, offset| {
-        let log_ends = [(
+        let log_end_offsets = [(
             partition(0),
-            LogEnd {
+            LogEndOffset {
                 offset: Offset(offset),
                 leader_epoch: None,
             },
         )]
         .into();
-        readings.note_offsets(&offsets_reading(2, at(ms), log_ends));
-        readings.log_ends[&BrokerId(2)]
+        readings.note_offsets(&offsets_reading(2, at(ms), log_end_offsets));
+        readings.log_end_offsets[&BrokerId(2)]
             .rates()
             .first()
             .map(|(_, rate)| *rate)
@@ -234,17 +234,17 @@ fn writes_wait_for_followers_that_stop_copying() {
     let waits = |readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: u64| {
         let sent_at = at(1000 * seconds);
         for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
-            let end = LogEnd {
+            let end = LogEndOffset {
                 offset: Offset(offset),
                 leader_epoch: None,
             };
             let led = (broker == BrokerId(1)).then_some((partition(0), Offset(high_watermark)));
-            let log_ends = [(partition(0), end)].into();
+            let log_end_offsets = [(partition(0), end)].into();
             let high_watermarks = led.into_iter().collect();
             readings.note_offsets(&OffsetsReading {
                 broker,
                 sent_at,
-                log_ends,
+                log_end_offsets,
                 high_watermarks,
                 withheld: [].into(),
             });
@@ -306,14 +306,14 @@ fn read_p0(readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark
     let id = partition(0);
     let known = readings.metadata().unwrap().partitions[&id].clone();
     for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
-        let end = LogEnd {
+        let end = LogEndOffset {
             offset: Offset(offset),
             leader_epoch: Some(known.leader_epoch),
         };
         let mut reading = OffsetsReading {
             broker,
             sent_at: at(1000 * seconds),
-            log_ends: [(id, end)].into(),
+            log_end_offsets: [(id, end)].into(),
             high_watermarks: [].into(),
             withheld: [].into(),
         };
@@ -382,8 +382,8 @@ fn withheld_high_watermark_counts_as_standing_still() {
     assert_eq!(remedies_after(2, [110, 100, 100], &[None; 4]).len(), 2);
 }
 
-/// Returns the readings after one round every 5 s. Each has the log ends of b1, b2 and b3, and the
-/// high watermark is the lowest of them.
+/// Returns the readings after one round every 5 s. Each has the log end offsets of b1, b2 and b3,
+/// and the high watermark is the lowest of them.
 fn after_rounds(logs: &[[u64; 3]]) -> Readings {
     let mut readings = Readings::default();
     readings.note_metadata(&metadata_reading(PLAIN, at(0)));
@@ -400,7 +400,7 @@ fn gap_of(follower: i32, readings: &Readings) -> Gap {
 }
 
 fn reading_of_p0(broker: i32, ms: u64, offset: u64) -> OffsetsReading {
-    let end = LogEnd {
+    let end = LogEndOffset {
         offset: Offset(offset),
         leader_epoch: None,
     };

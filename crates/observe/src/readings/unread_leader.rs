@@ -17,7 +17,7 @@ impl Readings {
         let after = answered_at.plus(COPIED_WITHIN);
 
         let replicas = self
-            .log_ends
+            .log_end_offsets
             .keys()
             .filter(|broker| **broker != leader)
             .flat_map(|&broker| self.replicas_of(broker).map(move |log| (broker, log)));
@@ -38,7 +38,7 @@ impl Readings {
                 }
 
                 // A follower that lags also grows without clients, but not far and not for long.
-                self.likely_log_end(&log.id, leader, after)
+                self.likely_log_end_offset(&log.id, leader, after)
                     .is_none_or(|end| log.end.offset > end)
                     || log.has_grown_after(after.plus(FENCED_WITHIN))
             })
@@ -58,10 +58,10 @@ impl Readings {
             return 0;
         }
 
-        let end_of = |broker| self.log_end(id, broker).map(|(end, _)| end.offset);
+        let end_of = |broker| self.log_end_offset(id, broker).map(|(end, _)| end.offset);
         let lacking = match (
             end_of(follower),
-            self.likely_log_end(id, leader, answered_at),
+            self.likely_log_end_offset(id, leader, answered_at),
         ) {
             // The reading has only met a batch on its way to the followers.
             (Some(copied), _) if Some(copied) == end_of(leader) => 0,
@@ -72,8 +72,13 @@ impl Readings {
     }
 
     /// Returns where a log ended at this time, if its traffic has stayed as in its last reading.
-    fn likely_log_end(&self, id: &PartitionId, broker: BrokerId, at: Timestamp) -> Option<Offset> {
-        let logs = self.log_ends.get(&broker)?;
+    fn likely_log_end_offset(
+        &self,
+        id: &PartitionId,
+        broker: BrokerId,
+        at: Timestamp,
+    ) -> Option<Offset> {
+        let logs = self.log_end_offsets.get(&broker)?;
         let (end, read_at) = logs.get(id)?;
         let records_per_s = partition_limit(logs.records_per_s(id));
         let records = u128::from(records_per_s) * at.since(read_at).as_millis() / 1000;
@@ -87,10 +92,10 @@ mod tests {
     use super::*;
     use tanist_failover::fixture::{metadata_reading, offsets_reading, partition};
     use tanist_model::basics::ids::LeaderEpoch;
-    use tanist_model::failover::observation::LogEnd;
+    use tanist_model::failover::observation::LogEndOffset;
 
-    /// b1 gets 1,000 records a second, and answers last at 10 s with a log end of 10,000. `follower`
-    /// has the readings of b2, each as a second and a log end.
+    /// b1 gets 1,000 records a second, and answers last at 10 s with a log end offset of 10,000.
+    /// `follower` has the readings of b2, each as a second and a log end offset.
     fn has_unread_writes(follower: &[(u64, u64)]) -> bool {
         let at = |seconds| Timestamp::default().plus(std::time::Duration::from_secs(seconds));
         let mut readings = Readings::default();
@@ -99,7 +104,7 @@ mod tests {
 
         for (broker, ends) in [(1, [(5, 5_000), (10, 10_000)].as_slice()), (2, follower)] {
             for &(second, offset) in ends {
-                let end = LogEnd {
+                let end = LogEndOffset {
                     offset: Offset(offset),
                     leader_epoch: Some(LeaderEpoch(0)),
                 };

@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::copying::Pair;
-use super::{BrokerLogEnds, Readings, is_led_by};
+use super::{BrokerLogEndOffsets, Readings, is_led_by};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::gap::{Gap, partition_limit};
-use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
-/// Log ends are read every 5 s. A broker whose disk hangs does not answer.
-const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);
+/// Log end offsets are read every 5 s. A broker whose disk hangs does not answer.
+const LOG_END_OFFSETS_READ_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
 /// The requests of one sample leave within this time, in any order.
 const SENT_TOGETHER_WITHIN: Duration = COPIED_WITHIN.saturating_sub(STILL_MIN);
@@ -74,9 +74,9 @@ pub(super) struct WaitingWrites(BTreeMap<PartitionId, WaitingWrite>);
 #[derive(Debug, Clone, PartialEq)]
 struct WaitingWrite {
     high_watermark: Offset,
-    /// The leader's log end in the first and in the last reading with this high watermark.
-    first_log_end: Offset,
-    log_end: Offset,
+    /// The leader's log end offset in the first and in the last reading with this high watermark.
+    first_log_end_offset: Offset,
+    log_end_offset: Offset,
     /// Whether the leader has told the high watermark. Only then all followers have reached it.
     is_told: bool,
     /// See [`partition_limit`]. It stays until the followers have caught up with a reading.
@@ -145,9 +145,10 @@ pub(crate) struct UncopiedRecords {
 }
 
 impl WaitingWrites {
-    /// Stores a regular reading of the leader, or a sample. `readings` has its log ends already.
+    /// Stores a regular reading of the leader, or a sample. `readings` has its log end offsets
+    /// already.
     pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings, is_regular: bool) {
-        let Some(logs) = readings.log_ends.get(&reading.broker) else {
+        let Some(logs) = readings.log_end_offsets.get(&reading.broker) else {
             return;
         };
 
@@ -162,7 +163,7 @@ impl WaitingWrites {
 
         let mut waiting = Vec::new();
         for (id, high_watermark) in told.chain(withheld) {
-            let log_end = match reading.log_ends.get(id) {
+            let log_end_offset = match reading.log_end_offsets.get(id) {
                 Some(end) if end.offset > high_watermark => end.offset,
                 _ => continue,
             };
@@ -172,11 +173,11 @@ impl WaitingWrites {
 
             let mut write = WaitingWrite {
                 high_watermark,
-                first_log_end: log_end,
-                log_end,
+                first_log_end_offset: log_end_offset,
+                log_end_offset,
                 is_told: reading.high_watermarks.contains_key(id),
                 limit_records: match self.0.get(id) {
-                    Some(known) if high_watermark < known.log_end => known.limit_records,
+                    Some(known) if high_watermark < known.log_end_offset => known.limit_records,
                     _ => partition_limit(logs.earlier_records_per_s(id)),
                 },
                 lags: BTreeMap::new(),
@@ -201,13 +202,13 @@ impl WaitingWrites {
                 && known.high_watermark == high_watermark
                 && (write.conditions.is_below_min_isr || !known.conditions.is_below_min_isr)
             {
-                write.first_log_end = known.first_log_end;
+                write.first_log_end_offset = known.first_log_end_offset;
                 write.since = known.since;
                 write.is_regular = known.is_regular;
                 if write.conditions == known.conditions {
                     write.unchanged_since = known.unchanged_since;
                 }
-                if log_end == known.log_end {
+                if log_end_offset == known.log_end_offset {
                     write.grew_at = known.grew_at;
                 }
             }
@@ -217,19 +218,19 @@ impl WaitingWrites {
 
         // An error for one partition does not show that its records are copied.
         self.0.retain(|id, _| {
-            !(reading.log_ends.contains_key(id) && reading.high_watermarks.contains_key(id))
+            !(reading.log_end_offsets.contains_key(id) && reading.high_watermarks.contains_key(id))
         });
         self.0.extend(waiting);
     }
 
-    /// Stands in for a high watermark that a new leader does not tell. It is below the log end, and
-    /// counts as unchanged, because no producer gets an answer meanwhile.
+    /// Stands in for a high watermark that a new leader does not tell. It is below the log end
+    /// offset, and counts as unchanged, because no producer gets an answer meanwhile.
     fn withheld_high_watermark(
         &self,
         id: &PartitionId,
         reading: &OffsetsReading,
     ) -> Option<Offset> {
-        let end = reading.log_ends.get(id)?;
+        let end = reading.log_end_offsets.get(id)?;
         match self.0.get(id) {
             Some(known) if end.leader_epoch == Some(known.conditions.leader_epoch) => {
                 Some(known.high_watermark)
@@ -260,11 +261,12 @@ impl WaitingWrites {
     pub(super) fn measure_lags(
         &mut self,
         leader: BrokerId,
-        log_ends: &BTreeMap<BrokerId, BrokerLogEnds>,
+        log_end_offsets: &BTreeMap<BrokerId, BrokerLogEndOffsets>,
     ) {
         for (id, write) in &mut self.0 {
             for follower in Vec::from_iter(write.unmeasured_followers(leader)) {
-                if let Some((end, read_at)) = log_ends.get(&follower).and_then(|own| own.get(id))
+                if let Some((end, read_at)) =
+                    log_end_offsets.get(&follower).and_then(|own| own.get(id))
                     && read_at.plus(SENT_TOGETHER_WITHIN) >= write.confirmed_at
                 {
                     let lag = MeasuredLag {
@@ -277,12 +279,12 @@ impl WaitingWrites {
         }
     }
 
-    /// Returns the gap of a follower with this log end, or `None` if it lacks nothing.
+    /// Returns the gap of a follower with this log end offset, or `None` if it lacks nothing.
     pub(super) fn gap(
         &self,
         id: &PartitionId,
         follower: BrokerId,
-        end: Option<LogEnd>,
+        end: Option<LogEndOffset>,
     ) -> Option<Gap> {
         let write = self.0.get(id)?;
         let records = write.records_lacked_at(end);
@@ -290,7 +292,7 @@ impl WaitingWrites {
 
         // A follower that never answers in time must not pass for one that keeps up.
         let measured_at = lag.map_or(write.exceeds_limit_since, |lag| lag.leader_read_at);
-        let is_overdue = write.confirmed_at.since(measured_at) > LOG_ENDS_READ_WITHIN;
+        let is_overdue = write.confirmed_at.since(measured_at) > LOG_END_OFFSETS_READ_WITHIN;
         let gap = Gap {
             records,
             lag_records: if is_overdue {
@@ -311,8 +313,9 @@ impl WaitingWrites {
         self.0
             .values()
             .filter(move |write| {
-                now.since(write.confirmed_at) <= LOG_ENDS_READ_WITHIN
-                    && write.confirmed_at.since(write.exceeds_limit_since) >= LOG_ENDS_READ_WITHIN
+                now.since(write.confirmed_at) <= LOG_END_OFFSETS_READ_WITHIN
+                    && write.confirmed_at.since(write.exceeds_limit_since)
+                        >= LOG_END_OFFSETS_READ_WITHIN
             })
             .flat_map(|write| {
                 write.lags.iter().filter_map(|(follower, lag)| {
@@ -329,7 +332,7 @@ impl WaitingWrites {
         leader: BrokerId,
         readings: &'a Readings,
     ) -> impl Iterator<Item = WaitingPartition<'a>> {
-        let log_ends = &readings.log_ends;
+        let log_end_offsets = &readings.log_end_offsets;
         self.0
             .iter()
             .filter(|(_, write)| write.confirmed_at.since(write.since) >= STOPPED_AFTER)
@@ -341,18 +344,20 @@ impl WaitingWrites {
                     return None;
                 }
 
-                let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
+                let log_end_offset =
+                    |broker: BrokerId| log_end_offsets.get(&broker).and_then(|own| own.get(id));
                 let has_stopped = |broker: BrokerId| {
-                    log_ends
+                    log_end_offsets
                         .get(&broker)
                         .is_some_and(|own| write.has_stopped_copying(id, own))
                 };
-                let mut followers = write.delayed_by(leader, partition, log_end, has_stopped);
+                let mut followers =
+                    write.delayed_by(leader, partition, log_end_offset, has_stopped);
 
                 // When replication works again, followers can show that one reading before their
                 // leader. A plan must not replace it in those 5 s.
                 followers.retain(|broker| {
-                    let has_moved_on = log_ends
+                    let has_moved_on = log_end_offsets
                         .get(broker)
                         .is_some_and(|own| write.is_overtaken(id, own));
                     !has_moved_on || !partition.isr.contains(broker)
@@ -363,16 +368,16 @@ impl WaitingWrites {
                     .any(|follower| readings.may_be_throttled(*follower, id));
                 // A new leader's high watermark stays old until its followers fetch. They can then
                 // all have the first record that waits, and still lack thousands of later ones.
-                let are_behind = followers
-                    .iter()
-                    .any(|broker| write.is_lacked_at(log_end(*broker)) || has_stopped(*broker));
+                let are_behind = followers.iter().any(|broker| {
+                    write.is_lacked_at(log_end_offset(*broker)) || has_stopped(*broker)
+                });
 
                 // Brokers need about 2 ms for each partition with a new leader epoch, and copy none
                 // of them meanwhile. After a large failover, that can outlast every deadline.
                 let unchanged_since = followers
                     .iter()
                     .chain([&leader])
-                    .filter_map(|broker| log_ends.get(broker))
+                    .filter_map(|broker| log_end_offsets.get(broker))
                     .filter_map(|own| own.lacked_epoch_until(id, partition.leader_epoch))
                     .chain([readings.throttle_eased_at])
                     .fold(write.unchanged_since, Ord::max);
@@ -396,7 +401,7 @@ impl WaitingWrites {
 
 impl WaitingWrite {
     fn records_after_high_watermark(&self) -> u64 {
-        self.log_end.0.saturating_sub(self.high_watermark.0)
+        self.log_end_offset.0.saturating_sub(self.high_watermark.0)
     }
 
     fn may_exceed_limit(&self) -> bool {
@@ -410,8 +415,8 @@ impl WaitingWrite {
         })
     }
 
-    /// Returns how many records an in-sync follower with this log end is not known to have.
-    fn records_lacked_at(&self, end: Option<LogEnd>) -> u64 {
+    /// Returns how many records an in-sync follower with this log end offset is not known to have.
+    fn records_lacked_at(&self, end: Option<LogEndOffset>) -> u64 {
         let Some(end) = end else {
             return self.records_after_high_watermark();
         };
@@ -426,32 +431,32 @@ impl WaitingWrite {
         } else {
             self.high_watermark.max(end.offset)
         };
-        self.log_end.0.saturating_sub(copied.0)
+        self.log_end_offset.0.saturating_sub(copied.0)
     }
 
-    fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
-        log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
+    fn is_lacked_at(&self, log_end_offset: Option<(LogEndOffset, Timestamp)>) -> bool {
+        log_end_offset.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }
 
     /// Returns whether a follower has just copied records that the leader's last reading did not show.
-    fn is_overtaken(&self, id: &PartitionId, follower: &BrokerLogEnds) -> bool {
+    fn is_overtaken(&self, id: &PartitionId, follower: &BrokerLogEndOffsets) -> bool {
         let is_ahead = follower
             .get(id)
-            .is_some_and(|(end, _)| end.offset > self.log_end);
+            .is_some_and(|(end, _)| end.offset > self.log_end_offset);
         is_ahead && follower.still_for(id).is_some_and(|time| time.is_zero())
     }
 
     /// Returns whether a follower's log stands still, although it has had time to copy more.
-    fn has_stopped_copying(&self, id: &PartitionId, follower: &BrokerLogEnds) -> bool {
+    fn has_stopped_copying(&self, id: &PartitionId, follower: &BrokerLogEndOffsets) -> bool {
         let (Some((end, read_at)), Some(still_for)) = (follower.get(id), follower.still_for(id))
         else {
             return false;
         };
 
         let expected_end = if read_at >= self.grew_at.plus(COPIED_WITHIN) {
-            self.log_end
+            self.log_end_offset
         } else if read_at >= self.since.plus(COPIED_WITHIN) {
-            self.first_log_end
+            self.first_log_end_offset
         } else {
             return false;
         };
@@ -459,13 +464,13 @@ impl WaitingWrite {
         end.offset < expected_end && still_for >= STILL_MIN
     }
 
-    /// Returns the followers for which the leader waits. Empty until the log ends are new enough to
-    /// tell.
+    /// Returns the followers for which the leader waits. Empty until the log end offsets are new
+    /// enough to tell.
     fn delayed_by(
         &self,
         leader: BrokerId,
         partition: &Partition,
-        log_end: impl Fn(BrokerId) -> Option<(LogEnd, Timestamp)>,
+        log_end_offset: impl Fn(BrokerId) -> Option<(LogEndOffset, Timestamp)>,
         has_stopped: impl Fn(BrokerId) -> bool,
     ) -> Vec<BrokerId> {
         let in_sync: Vec<BrokerId> = partition
@@ -476,11 +481,11 @@ impl WaitingWrite {
             .collect();
 
         let copied_at = self.since.plus(COPIED_WITHIN);
-        let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_ENDS_READ_WITHIN;
+        let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_END_OFFSETS_READ_WITHIN;
         if may_be_read_soon
             && in_sync
                 .iter()
-                .any(|broker| log_end(*broker).is_some_and(|(_, at)| at < copied_at))
+                .any(|broker| log_end_offset(*broker).is_some_and(|(_, at)| at < copied_at))
         {
             return Vec::new();
         }
@@ -492,7 +497,7 @@ impl WaitingWrite {
         let not_copying: Vec<BrokerId> = in_sync
             .iter()
             .copied()
-            .filter(|broker| self.is_lacked_at(log_end(*broker)) || has_stopped(*broker))
+            .filter(|broker| self.is_lacked_at(log_end_offset(*broker)) || has_stopped(*broker))
             .collect();
         if !not_copying.is_empty() {
             return not_copying;
@@ -501,13 +506,13 @@ impl WaitingWrite {
         // The leader also waits for a follower that has almost caught up
         // (`Partition.shouldWaitForReplicaToJoinIsr`). Samples cover only the ISR, so the last
         // regular reading must show that such a follower runs.
-        let read_since = copied_at.min(self.confirmed_at.minus(LOG_END_INTERVAL));
+        let read_since = copied_at.min(self.confirmed_at.minus(LOG_END_OFFSET_INTERVAL));
         let joining: Vec<BrokerId> = partition
             .replicas
             .iter()
             .copied()
             .filter(|broker| !partition.isr.contains(broker))
-            .filter(|broker| log_end(*broker).is_some_and(|(_, at)| at >= read_since))
+            .filter(|broker| log_end_offset(*broker).is_some_and(|(_, at)| at >= read_since))
             .collect();
 
         // If all followers have the last record, their next requests do not reach the leader.

@@ -75,7 +75,7 @@ impl AffectedBrokers {
         match fact {
             Fact::LocalHealth(_)
             | Fact::Sample(_)
-            | Fact::FreshLogEnds(_)
+            | Fact::FreshLogEndOffsets(_)
             | Fact::Copies(_)
             | Fact::Forwarded { .. }
             | Fact::LogDirs(_)

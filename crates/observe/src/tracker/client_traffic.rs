@@ -1,5 +1,5 @@
-//! Checks whether clients still write to the partitions of an unreachable broker, from the log ends
-//! of all their replicas.
+//! Checks whether clients still write to the partitions of an unreachable broker, from the log end
+//! offsets of all their replicas.
 //!
 //! Only readings from after the failure count. Two readings are compared only if the leader epoch
 //! is the same, because growth under a new leader says nothing about the old one.
@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::readings::ReplicaLogEnd;
+use crate::readings::ReplicaLogEndOffset;
 use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
-    ClientTraffic, LOG_END_INTERVAL, LogEnd, OffsetsReading, Reachability,
+    ClientTraffic, LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading, Reachability,
 };
 use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::per_replica::PerReplica;
@@ -59,7 +59,7 @@ pub(super) struct ClientTrafficCheck {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ReplicaGrowth {
-    end: LogEnd,
+    end: LogEndOffset,
     sent_at: Timestamp,
     growth: Growth,
     /// The time of the first reading with this end.
@@ -120,7 +120,7 @@ impl ClientTrafficCheck {
     }
 
     /// Looks for a busy partition of the unreachable broker among the logs of another one.
-    pub(super) fn note_busy_logs(&mut self, mut logs: impl Iterator<Item = ReplicaLogEnd>) {
+    pub(super) fn note_busy_logs(&mut self, mut logs: impl Iterator<Item = ReplicaLogEndOffset>) {
         if !self.looks_for_stop || self.was_busy {
             return;
         }
@@ -130,7 +130,7 @@ impl ClientTrafficCheck {
         });
     }
 
-    /// Returns `true` if log ends should be requested now, and records the request.
+    /// Returns `true` if log end offsets should be requested now, and records the request.
     pub(super) fn start_probe_if_due(&mut self, now: Timestamp) -> bool {
         let delay = if self.probes == 0 {
             FIRST_PROBE_DELAY
@@ -198,7 +198,7 @@ impl ClientTrafficCheck {
 
         // Both lists are sorted, so one pass over each is enough.
         let mut led = self.led_partitions.iter().peekable();
-        for (partition, end) in &reading.log_ends {
+        for (partition, end) in &reading.log_end_offsets {
             while led.next_if(|id| *id < partition).is_some() {}
             if led.next_if_eq(&partition).is_none() {
                 continue;
@@ -227,7 +227,7 @@ impl ClientTrafficCheck {
     }
 
     pub(super) fn progress(&self) -> ClientTraffic {
-        if self.looks_for_stop && self.was_busy && self.still_for >= LOG_END_INTERVAL {
+        if self.looks_for_stop && self.was_busy && self.still_for >= LOG_END_OFFSET_INTERVAL {
             self.progress.max(ClientTraffic::Stopped)
         } else {
             self.progress
@@ -267,7 +267,7 @@ fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>)
 }
 
 impl ReplicaGrowth {
-    fn compare(&mut self, end: LogEnd, sent_at: Timestamp) {
+    fn compare(&mut self, end: LogEndOffset, sent_at: Timestamp) {
         let growth = if end.leader_epoch != self.end.leader_epoch {
             Growth::NotCompared
         } else if end.offset > self.end.offset {

@@ -129,13 +129,13 @@ impl MetadataLagTracker {
         let all_brokers: BTreeSet<BrokerId> = self
             .brokers
             .keys()
-            .chain(reading.log_ends.keys())
+            .chain(reading.log_end_offsets.keys())
             .copied()
             .collect();
 
         for broker in all_brokers {
             let tracked = self.brokers.entry(broker).or_default();
-            let position = reading.log_ends.get(&broker).map(|offset| offset.0);
+            let position = reading.log_end_offsets.get(&broker).map(|offset| offset.0);
             tracked.set_baseline(reading.sent_at, &now);
 
             let others_earlier = earlier.and_then(|earlier| earlier.excluding(broker));
@@ -327,7 +327,7 @@ impl BrokerPosition {
 impl HighestOffsets {
     fn from_reading(at: Timestamp, reading: &QuorumReading) -> Self {
         let mut highest: Vec<(u64, BrokerId)> = reading
-            .log_ends
+            .log_end_offsets
             .iter()
             .map(|(broker, offset)| (offset.0, *broker))
             .collect();

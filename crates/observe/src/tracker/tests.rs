@@ -7,8 +7,8 @@ use super::*;
 use tanist_failover::fixture::{self, PLAIN, offsets_reading, partition};
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
 use tanist_model::failover::observation::{
-    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, MetadataReading, ProbeError,
-    QuorumReading,
+    BrokerObservation, LocalHealthSample, LogEndOffset, MetadataLagState, MetadataReading,
+    ProbeError, QuorumReading,
 };
 use tanist_model::kafka::metadata::{BrokerState, Registration};
 
@@ -43,11 +43,11 @@ impl Story {
         }
 
         for broker in (1..=3).map(BrokerId) {
-            let end = LogEnd {
+            let end = LogEndOffset {
                 offset: Offset(1),
                 leader_epoch: Some(LeaderEpoch(1)),
             };
-            let log_ends = metadata_reading(0)
+            let log_end_offsets = metadata_reading(0)
                 .metadata
                 .partitions
                 .keys()
@@ -56,7 +56,7 @@ impl Story {
 
             story.fact(
                 at(0),
-                Fact::Offsets(offsets_reading(broker.0, at(0), log_ends)),
+                Fact::Offsets(offsets_reading(broker.0, at(0), log_end_offsets)),
             );
         }
 
@@ -135,14 +135,14 @@ impl Story {
     }
 
     fn offsets(&mut self, ms: u64, broker: i32, offset: u64, epoch: i32) -> bool {
-        let end = LogEnd {
+        let end = LogEndOffset {
             offset: Offset(offset),
             leader_epoch: Some(LeaderEpoch(epoch)),
         };
-        let log_ends = [(partition(0), end)].into();
+        let log_end_offsets = [(partition(0), end)].into();
         self.fact(
             at(ms),
-            Fact::Offsets(offsets_reading(broker, at(ms), log_ends)),
+            Fact::Offsets(offsets_reading(broker, at(ms), log_end_offsets)),
         )
     }
 
@@ -478,7 +478,7 @@ fn growing_logs_show_client_traffic() {
 }
 
 #[test]
-fn log_ends_are_requested_unless_the_broker_lags() {
+fn log_end_offsets_are_requested_unless_the_broker_lags() {
     let offsets = |probes: &[ProbeRequest]| {
         probes
             .iter()
@@ -675,7 +675,7 @@ fn status_shows_pause_and_timeout() {
 }
 
 #[test]
-fn log_ends_are_reported_at_once_while_a_broker_is_unreachable() {
+fn log_end_offsets_are_reported_at_once_while_a_broker_is_unreachable() {
     let mut story = Story::healthy();
     assert!(!story.offsets(5, 2, 5, 7));
     refused_twice(&mut story);

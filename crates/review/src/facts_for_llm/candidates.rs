@@ -11,9 +11,9 @@ use std::time::Duration;
 use super::lists::{broker_list, records_per_s};
 use tanist_failover::score::{ReplicaEnds, noise_records};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::plan::{
-    CandidateResult, FailedRack, Ineligible, LeaderChoice, LogEndsAge, Plan, Promotion,
+    CandidateResult, FailedRack, Ineligible, LeaderChoice, LogEndOffsetsAge, Plan, Promotion,
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_text::render::formatting::{count_text, duration_text};
@@ -108,17 +108,21 @@ pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> 
         ));
     }
 
-    for age in [LogEndsAge::Fresh, LogEndsAge::Old] {
+    for age in [LogEndOffsetsAge::Fresh, LogEndOffsetsAge::Old] {
         statements.extend(about_noise(age, shown, snapshot));
     }
     statements
 }
 
 /// Gives the lags of this age something to compare with. `None` if there are none.
-fn about_noise(age: LogEndsAge, choices: &[LeaderChoice], snapshot: &Snapshot) -> Option<String> {
+fn about_noise(
+    age: LogEndOffsetsAge,
+    choices: &[LeaderChoice],
+    snapshot: &Snapshot,
+) -> Option<String> {
     let rates: Vec<u64> = choices
         .iter()
-        .filter(|choice| choice.log_ends.unwrap_or(LogEndsAge::Old) == age)
+        .filter(|choice| choice.log_end_offsets.unwrap_or(LogEndOffsetsAge::Old) == age)
         .flat_map(|choice| choice.partitions.iter())
         .map(|id| records_per_s(id, snapshot))
         .collect();
@@ -126,15 +130,15 @@ fn about_noise(age: LogEndsAge, choices: &[LeaderChoice], snapshot: &Snapshot) -
 
     let partitions = count_text(rates.len(), "partition");
     Some(match age {
-        LogEndsAge::Fresh => format!(
+        LogEndOffsetsAge::Fresh => format!(
             "The logs of {partitions} were read together after the failure. Healthy followers differ \
              by up to {} in such a reading.",
             count_text(noise_records(age, busiest), "record")
         ),
-        LogEndsAge::Old => format!(
+        LogEndOffsetsAge::Old => format!(
             "The logs of {partitions} were read up to {0} apart, so the traffic of {0} can look \
              like lag.",
-            duration_text(LOG_END_INTERVAL)
+            duration_text(LOG_END_OFFSET_INTERVAL)
         ),
     })
 }
@@ -245,15 +249,15 @@ fn replica_state(
         return ReplicaState::NotInSync;
     }
 
-    let age = choice.log_ends.unwrap_or(LogEndsAge::Old);
+    let age = choice.log_end_offsets.unwrap_or(LogEndOffsetsAge::Old);
     let failed = CandidateResult::Ineligible(Ineligible::FailedBroker);
     let mut own = None;
     let mut others = Vec::new();
     for &replica in &partition.isr {
         let ends = ReplicaEnds {
             broker: replica,
-            regular: snapshot.log_ends.get(&id, replica),
-            fresh: snapshot.fresh_log_ends.get(&id, replica),
+            regular: snapshot.log_end_offsets.get(&id, replica),
+            fresh: snapshot.fresh_log_end_offsets.get(&id, replica),
         };
         if replica == broker {
             own = ends.offset(age, partition);

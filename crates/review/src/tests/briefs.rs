@@ -250,7 +250,7 @@ fn prompt_states_facts_against_the_plan() {
 fn prompt_says_which_facts_are_unknown() {
     let change = |finding: &mut Finding, _: &mut Plan, snapshot: &mut Snapshot| {
         finding.catch_up.state = MetadataLagState::Unknown;
-        snapshot.log_ends = Default::default();
+        snapshot.log_end_offsets = Default::default();
     };
     check(
         3,

@@ -59,7 +59,7 @@ fn quorum(lab: &mut Lab) -> Quorum {
 /// Returns how many metadata records a standby controller lacks.
 fn metadata_lag(lab: &mut Lab, id: i32) -> u64 {
     let quorum = quorum(lab);
-    quorum.log_end.0 - quorum.voters[&ControllerId(id)].log_end.0
+    quorum.log_end_offset.0 - quorum.voters[&ControllerId(id)].log_end_offset.0
 }
 
 fn is_back(lab: &mut Lab) -> bool {

@@ -213,7 +213,7 @@ fn requests_wait_while_controllers_lack_majority() {
     lab.inject("kill k101,k102");
     lab.run(secs(20.0));
     assert_eq!(lab.kafka.truth().active_controller(), None);
-    let end = lab.kafka.truth().metadata_log_end();
+    let end = lab.kafka.truth().metadata_log_end_offset();
     let partitions = lab.partitions();
     let call = lab.send(
         Client::Operator(1),
@@ -226,7 +226,7 @@ fn requests_wait_while_controllers_lack_majority() {
 
     lab.run(secs(5.0));
     assert!(!lab.events.contains_key(&call));
-    assert_eq!(lab.kafka.truth().metadata_log_end(), end);
+    assert_eq!(lab.kafka.truth().metadata_log_end_offset(), end);
     assert!(
         lab.kafka
             .truth()
@@ -281,8 +281,12 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
             ClusterRequest::ListOffsets(vec![partition]),
             secs(0.1),
         );
-        let Some(Answer::Offsets { log_ends: ends, .. }) = answer else {
-            panic!("no log ends")
+        let Some(Answer::Offsets {
+            log_end_offsets: ends,
+            ..
+        }) = answer
+        else {
+            panic!("no log end offsets")
         };
 
         ends.iter()

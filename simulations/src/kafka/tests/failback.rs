@@ -171,7 +171,7 @@ fn metadata_lag(lab: &mut Lab) -> BTreeMap<i32, u64> {
     quorum
         .observers
         .iter()
-        .map(|(id, observer)| (id.0, quorum.log_end.0 - observer.log_end.0))
+        .map(|(id, observer)| (id.0, quorum.log_end_offset.0 - observer.log_end_offset.0))
         .collect()
 }
 

@@ -115,7 +115,11 @@ fn joined(
             ClusterRequest::ListOffsets(vec![partition]),
             secs(1.0),
         );
-        let Some(Answer::Offsets { log_ends: ends, .. }) = answer else {
+        let Some(Answer::Offsets {
+            log_end_offsets: ends,
+            ..
+        }) = answer
+        else {
             panic!("{answer:?}")
         };
 

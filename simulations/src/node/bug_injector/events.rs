@@ -139,8 +139,13 @@ impl BugInjector {
         if let (Fact::Quorum(reading), Some(refusing)) =
             (&mut observation.fact, self.refusing_broker)
         {
-            let highest = reading.log_ends.values().copied().max().unwrap_or_default();
-            for (broker, position) in &mut reading.log_ends {
+            let highest = reading
+                .log_end_offsets
+                .values()
+                .copied()
+                .max()
+                .unwrap_or_default();
+            for (broker, position) in &mut reading.log_end_offsets {
                 if *broker != refusing {
                     *position = highest;
                 }
@@ -159,7 +164,7 @@ impl BugInjector {
                 _,
             ) => self.silent_broker = Some(*broker),
             (Fact::Quorum(reading), Some(silent)) => {
-                reading.log_ends.remove(&silent);
+                reading.log_end_offsets.remove(&silent);
             }
             (Fact::ClusterMetadata(reading), Some(silent)) => {
                 for partition in Arc::make_mut(&mut reading.metadata).partitions.values_mut() {
@@ -291,8 +296,8 @@ fn approve_if_missing(review: Review) -> Review {
 }
 
 fn hide_lag(mut observation: Observation) -> Vec<Event> {
-    if let Fact::FreshLogEnds(reading) = &mut observation.fact {
-        for end in reading.log_ends.values_mut() {
+    if let Fact::FreshLogEndOffsets(reading) = &mut observation.fact {
+        for end in reading.log_end_offsets.values_mut() {
             end.offset = Offset(u32::MAX.into());
         }
     }
@@ -301,7 +306,7 @@ fn hide_lag(mut observation: Observation) -> Vec<Event> {
 
 fn hide_gaps(mut observation: Observation) -> Vec<Event> {
     if let Fact::Offsets(reading) | Fact::Sample(reading) = &mut observation.fact {
-        for (id, end) in &mut reading.log_ends {
+        for (id, end) in &mut reading.log_end_offsets {
             if let Some(high_watermark) = reading.high_watermarks.get(id) {
                 // One record still waits, so that stuck writes are found as before.
                 end.offset = end.offset.min(Offset(high_watermark.0 + 1));

@@ -1,5 +1,5 @@
-//! `bench-noise`: measures how far the log ends of two healthy followers differ. A failover should
-//! not take such a difference for lag.
+//! `bench-noise`: measures how far the log end offsets of two healthy followers differ. A failover
+//! should not take such a difference for lag.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! A topic under acks=1 traffic, and what its followers have of it.
 //!
 //! The producer is the topic's only writer, and ends with its connection to the first leader. So
-//! the log ends of the next leaders show exactly how many acknowledged records are lost.
+//! the log end offsets of the next leaders show exactly how many acknowledged records are lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Traffic {
 pub struct SurvivingLog {
     pub partition: i32,
     pub leader: BrokerId,
-    pub log_end: i64,
+    pub log_end_offset: i64,
     /// Acknowledged records that the new leader lacks. Perhaps no follower had them.
     pub lost_records: i64,
 }
@@ -128,7 +128,7 @@ impl BatchLoad {
         let wait = Wait::begin(format!("the followers to copy {}", self.topic), TIMEOUT);
         for follower in Self::FOLLOWERS {
             loop {
-                match self.log_ends(follower).await {
+                match self.log_end_offsets(follower).await {
                     Ok(ends) if ends.values().all(|end| *end > 0) => break,
                     other => wait.pause(POLL_INTERVAL, || format!("{other:?}")).await?,
                 }
@@ -137,16 +137,18 @@ impl BatchLoad {
         Ok(())
     }
 
-    /// Asks both followers at once. Returns the shorter and the longer log end of each partition.
+    /// Asks both followers at once. Returns the shorter and the longer log end offset of each
+    /// partition.
     pub(crate) async fn compare_followers(&self) -> Result<Vec<(i64, i64)>, LabError> {
-        let [one, other] = Self::FOLLOWERS.map(|follower| self.log_ends(follower));
+        let [one, other] = Self::FOLLOWERS.map(|follower| self.log_end_offsets(follower));
         let (one, other) = try_join(one, other).await?;
         let pairs = one.into_values().zip(other.into_values());
         Ok(pairs.map(|(a, b)| (a.min(b), a.max(b))).collect())
     }
 
     /// Holds back the fetch requests of `slow` until it lacks [`Self::LAG_RECORDS`] in each
-    /// partition, and kills the leader. Returns the log ends that the other follower had by then.
+    /// partition, and kills the leader. Returns the log end offsets that the other follower had by
+    /// then.
     pub async fn kill_leader_ahead_of(
         &self,
         cluster: &Cluster,
@@ -182,12 +184,12 @@ impl BatchLoad {
 
         let mut logs = Vec::new();
         for (partition, leader) in leaders {
-            let ends = self.log_ends(leader).await?;
-            let Some((&log_end, &acknowledged_end)) =
+            let ends = self.log_end_offsets(leader).await?;
+            let Some((&log_end_offset, &acknowledged_end)) =
                 ends.get(&partition).zip(acknowledged.get(&partition))
             else {
                 return Err(LabError::Usage(format!(
-                    "{}-{partition} has no log end or no acknowledged record",
+                    "{}-{partition} has no log end offset or no acknowledged record",
                     self.topic
                 )));
             };
@@ -195,9 +197,9 @@ impl BatchLoad {
             logs.push(SurvivingLog {
                 partition,
                 leader,
-                log_end,
+                log_end_offset,
                 // The last batch can be copied although its acknowledgement has not arrived.
-                lost_records: (acknowledged_end - log_end).max(0),
+                lost_records: (acknowledged_end - log_end_offset).max(0),
             });
         }
 
@@ -226,8 +228,8 @@ impl BatchLoad {
         }
     }
 
-    async fn log_ends(&self, follower: BrokerId) -> Result<ByPartition, LabError> {
-        let action = || format!("read the log ends of {} on {follower}", self.topic);
+    async fn log_end_offsets(&self, follower: BrokerId) -> Result<ByPartition, LabError> {
+        let action = || format!("read the log end offsets of {} on {follower}", self.topic);
         let Some(connection) = self.followers.get(&follower) else {
             return Err(LabError::Usage(format!("{follower} is no follower")));
         };

@@ -235,20 +235,28 @@ pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
             "NotLeaderOrFollower",
         ],
     ),
-    join_time_varies(RecordField::LogEnds, &[], &["ahead", "behind", "level"]),
+    join_time_varies(
+        RecordField::LogEndOffsets,
+        &[],
+        &["ahead", "behind", "level"],
+    ),
     leader_start_varies(RecordField::AcksOne, &["2"], &["ok", "NotLeaderOrFollower"]),
     leader_start_varies(
         RecordField::AcksAll,
         &["2"],
         &["ok", "NotLeaderOrFollower", "RequestTimedOut"],
     ),
-    leader_start_varies(RecordField::LogEnds, &["1"], &["ahead", "behind", "level"]),
+    leader_start_varies(
+        RecordField::LogEndOffsets,
+        &["1"],
+        &["ahead", "behind", "level"],
+    ),
     AllowedDifference {
         states: &[InitialState::DiskStalled],
         stages: &[ReadingStage::Later],
         brokers: &["1"],
         ..anywhere(
-            RecordField::LogEnds,
+            RecordField::LogEndOffsets,
             &["behind", "level", "silent", "UnknownTopicOrPartition"],
             DISK_BLOCKS_THREADS,
         )
@@ -290,6 +298,10 @@ pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
     },
     AllowedDifference {
         states: &[InitialState::Leaderless, InitialState::UnderMinIsr],
-        ..anywhere(RecordField::LogEnds, &["behind", "level"], FETCH_IN_FLIGHT)
+        ..anywhere(
+            RecordField::LogEndOffsets,
+            &["behind", "level"],
+            FETCH_IN_FLIGHT,
+        )
     },
 ];

@@ -41,7 +41,7 @@ pub enum RecordField {
     Views,
     AcksOne,
     AcksAll,
-    LogEnds,
+    LogEndOffsets,
 }
 
 impl RecordField {
@@ -176,7 +176,11 @@ impl DifferenceContext {
             (RecordField::Views, &left.views, &right.views),
             (RecordField::AcksOne, &left.acks_one, &right.acks_one),
             (RecordField::AcksAll, &left.acks_all, &right.acks_all),
-            (RecordField::LogEnds, &left.log_ends, &right.log_ends),
+            (
+                RecordField::LogEndOffsets,
+                &left.log_end_offsets,
+                &right.log_end_offsets,
+            ),
         ] {
             self.compare_maps(field, left, right, found);
         }

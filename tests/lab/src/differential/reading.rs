@@ -57,7 +57,7 @@ pub struct CellReading {
     pub views: BTreeMap<BrokerId, Result<ReportedPartition, ReadError>>,
     pub acks_one: BTreeMap<BrokerId, Result<(), ReadError>>,
     pub acks_all: BTreeMap<BrokerId, Result<(), ReadError>>,
-    pub log_ends: BTreeMap<BrokerId, Result<i64, ReadError>>,
+    pub log_end_offsets: BTreeMap<BrokerId, Result<i64, ReadError>>,
 }
 
 /// One state of a partition in the metadata log, which may be its deletion.

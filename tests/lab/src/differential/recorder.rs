@@ -87,7 +87,7 @@ impl Recorder {
                 views: views_text(cell, before),
                 acks_one: results_text(&cell.acks_one, |()| "ok".to_owned()),
                 acks_all: results_text(&cell.acks_all, |()| "ok".to_owned()),
-                log_ends: ends_text(cell, before),
+                log_end_offsets: ends_text(cell, before),
             };
 
             line.stages.push(stage_record);
@@ -279,9 +279,9 @@ fn views_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMa
 /// answer. The result is `level`, `behind` or `ahead`.
 fn ends_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap<String, String> {
     let leader = present(cell, before).and_then(|truth| truth.leader);
-    let leader_end = leader.and_then(|leader| cell.log_ends.get(&leader)?.as_ref().ok());
+    let leader_end = leader.and_then(|leader| cell.log_end_offsets.get(&leader)?.as_ref().ok());
     let longest = cell
-        .log_ends
+        .log_end_offsets
         .values()
         .filter_map(|end| end.as_ref().ok())
         .max();
@@ -291,5 +291,5 @@ fn ends_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap
         std::cmp::Ordering::Greater => "ahead".to_owned(),
     };
 
-    results_text(&cell.log_ends, text)
+    results_text(&cell.log_end_offsets, text)
 }

@@ -73,9 +73,10 @@ pub struct StageRecord {
     pub acks_one: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub acks_all: BTreeMap<String, String>,
-    /// How each replica's log end compares with the leader's.
+    /// How each replica's log end offset compares with the leader's.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub log_ends: BTreeMap<String, String>,
+    #[serde(rename = "log_ends")]
+    pub log_end_offsets: BTreeMap<String, String>,
 }
 
 /// A waiting time, coarse enough to be compared between runs.

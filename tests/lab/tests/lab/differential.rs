@@ -201,7 +201,7 @@ const CHANGES: &[fn(&mut StageRecord) -> bool] = &[
     |record| change_last_value(&mut record.views),
     |record| change_last_value(&mut record.acks_one),
     |record| change_last_value(&mut record.acks_all),
-    |record| change_last_value(&mut record.log_ends),
+    |record| change_last_value(&mut record.log_end_offsets),
 ];
 
 fn change_last_value(map: &mut BTreeMap<String, String>) -> bool {

@@ -18,9 +18,10 @@ pub struct LeaderChoice {
     /// failed broker.
     pub kafka_choice: Option<BrokerId>,
     pub candidates: Vec<Candidate>,
-    /// Which log ends the lags come from. `None` if no candidate has a score.
+    /// Which log end offsets the lags come from. `None` if no candidate has a score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_ends: Option<LogEndsAge>,
+    #[serde(rename = "log_ends")]
+    pub log_end_offsets: Option<LogEndOffsetsAge>,
     /// The records that the chosen broker lacks although another follower has them, in all
     /// partitions where that is more than the noise.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -50,12 +51,12 @@ impl LeaderChoice {
     }
 }
 
-/// When the log ends of a partition's followers were read.
+/// When the log end offsets of a partition's followers were read.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum LogEndsAge {
+pub enum LogEndOffsetsAge {
     /// At the same moment, after the leader had failed.
     Fresh,
     /// In the regular readings, up to some seconds ago and apart.
@@ -174,7 +175,7 @@ pub enum Lag {
     /// It lacks no more records than a healthy follower can.
     WithinNoise,
     Behind,
-    /// Its log end is from an older leader epoch.
+    /// Its log end offset is from an older leader epoch.
     Unknown,
 }
 
@@ -213,7 +214,8 @@ pub enum Ineligible {
     FailedBroker,
     /// The replica is neither in the ISR nor, if the ISR is empty, in the ELR.
     NotInIsr,
-    LogEndUnknown,
+    #[serde(rename = "log_end_unknown")]
+    LogEndOffsetUnknown,
     /// No majority of the nodes can reach the broker.
     Unreachable,
     /// The broker answers pings but lags in the metadata log: its disk has stalled, or it is cut

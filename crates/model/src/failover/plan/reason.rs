@@ -21,7 +21,7 @@ pub enum Drawback {
     FailingRack,
     /// `None` if its lag was not recorded.
     Behind(Option<LargestLag>),
-    UnknownLogEnd,
+    UnknownLogEndOffset,
     Slow,
     /// Both were suspected, and the replica list has decided.
     AlsoSuspected,
@@ -95,7 +95,7 @@ impl Reasons {
                 Lag::WithinNoise | Lag::Behind => {
                     Drawback::Behind(self.behind.get(&broker).copied())
                 }
-                Lag::Unknown => Drawback::UnknownLogEnd,
+                Lag::Unknown => Drawback::UnknownLogEndOffset,
             }
         } else if loser.is_slow != winner.is_slow && !is_suspected(loser) {
             Drawback::Slow

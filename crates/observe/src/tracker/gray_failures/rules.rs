@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use crate::readings::{GrayEvidence, Readings, ReplicaLogEnd};
+use crate::readings::{GrayEvidence, Readings, ReplicaLogEndOffset};
 use tanist_failover::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, ProbeError, ProbeKind};
 
 /// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s, which is more than one
 /// round.
@@ -20,7 +20,7 @@ pub(super) const STALLED_AFTER: Duration = COPIED_WITHIN.saturating_mul(2);
 
 /// A log counts as busy at some time if it has grown within this time before. That covers two
 /// regular readings.
-const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
+const BUSY_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(3);
 
 /// A time in which a broker has not caught up with the metadata log.
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +46,7 @@ impl LagEpisode {
 
 /// Returns whether clients wrote to a replica so often before this time that a second without a
 /// record is no chance.
-pub(super) fn was_busy(replica: &ReplicaLogEnd, before: Timestamp) -> bool {
+pub(super) fn was_busy(replica: &ReplicaLogEndOffset, before: Timestamp) -> bool {
     replica
         .growth
         .grew_fast_after
@@ -102,6 +102,6 @@ pub(super) fn stalled_disk(
 }
 
 /// Returns whether a reading from `since` or later shows that the log has stopped growing.
-fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
+fn stands_still(replica: &ReplicaLogEndOffset, since: Timestamp) -> bool {
     replica.requested_at >= since && replica.still_for() >= STILL_MIN
 }

@@ -1,25 +1,25 @@
 //! Chooses the few partitions that are read every second while something looks suspicious.
 //!
-//! All log ends are read only every 5 s, because a broker can have thousands. A gray failure would
-//! then take 15 s to prove.
+//! All log end offsets are read only every 5 s, because a broker can have thousands. A gray failure
+//! would then take 15 s to prove.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::rules::{LagEpisode, was_busy};
-use crate::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
+use crate::readings::{Readings, ReplicaLogEndOffset, UncopiedRecords};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
 
 /// After this time, two regular readings show the same as samples, even if both are late.
-pub(super) const SAMPLED_FOR: Duration = LOG_END_INTERVAL
+pub(super) const SAMPLED_FOR: Duration = LOG_END_OFFSET_INTERVAL
     .saturating_add(COPIED_WITHIN)
     .saturating_mul(2);
 
@@ -173,7 +173,7 @@ fn busiest(
     at: Timestamp,
     readings: &Readings,
 ) -> impl Iterator<Item = PartitionId> {
-    let mut busy: Vec<ReplicaLogEnd> = readings
+    let mut busy: Vec<ReplicaLogEndOffset> = readings
         .replicas_of(broker)
         .filter(|replica| was_busy(replica, at))
         .collect();

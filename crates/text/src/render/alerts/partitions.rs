@@ -136,8 +136,8 @@ pub fn wrong_advertised_address(problem: &str) -> AlertText {
     )
 }
 
-/// Names the followers and the leader, if there is only one of either. The log ends show a wait,
-/// but not its cause: a follower may be cut off, throttled, or busy with new metadata.
+/// Names the followers and the leader, if there is only one of either. The log end offsets show a
+/// wait, but not its cause: a follower may be cut off, throttled, or busy with new metadata.
 fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     let followers = join_and(&stuck.followers);
     let leaders = join_and(&stuck.leaders);

@@ -385,7 +385,7 @@ fn purpose(ability: Ability) -> &'static str {
     match ability {
         Ability::ReadMetadata => "see brokers, partitions and ISRs",
         Ability::ReadTopicSettings => "know min.insync.replicas of each topic",
-        Ability::ReadLogEnds => "see how far replicas lag",
+        Ability::ReadLogEndOffsets => "see how far replicas lag",
         Ability::ReadQuorum => "tell a dead broker from one that only clients cannot reach",
         Ability::ReadReassignments => "see reassignments",
         Ability::ReadLogDirs => "see disks that fail or fill up",

@@ -914,7 +914,7 @@ fn missing(view: &StatusView) -> Vec<String> {
     let one = |missing: &MissingData| match missing {
         MissingData::Report(node) => format!("the report of {node}"),
         MissingData::ClusterMetadata => "the cluster metadata".to_owned(),
-        MissingData::LogEnds(broker) => format!("the log end offsets of {broker}"),
+        MissingData::LogEndOffsets(broker) => format!("the log end offsets of {broker}"),
         MissingData::Probe(probe, why) => {
             format!("{} ({})", probe_subject(*probe), probe_error_name(*why))
         }

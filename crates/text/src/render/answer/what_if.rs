@@ -355,8 +355,8 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     lines.extend(about_fault(view));
     if view.unread_replicas > 0 {
         lines.push(text!(
-            "The leaders are not certain, because Tanist has no recent log ends of {}. It reads \
-             them at a real failure.",
+            "The leaders are not certain, because Tanist has no recent log end offsets of {}. It \
+             reads them at a real failure.",
             count_text(view.unread_replicas, "new or idle replica")
         ));
     }

@@ -343,7 +343,10 @@ fn copy_text(copy: &SurvivingCopy) -> String {
         Some(epoch) => format!("epoch {}", epoch.0),
         None => "empty".to_owned(),
     };
-    format!("{} ({epoch}, log end {})", copy.broker, copy.log_end)
+    format!(
+        "{} ({epoch}, log end offset {})",
+        copy.broker, copy.log_end_offset
+    )
 }
 
 /// Returns `None` if no partition has a second replica that runs.
@@ -579,13 +582,13 @@ mod tests {
         scope: RecoveryScope::All,
     };
 
-    fn copy(broker: i32, log_end: u64, loss: Loss) -> ElectableCopy {
+    fn copy(broker: i32, log_end_offset: u64, loss: Loss) -> ElectableCopy {
         let copy = SurvivingCopy {
             broker: BrokerId(broker),
             last_epoch: Some(LeaderEpoch(1)),
             last_epoch_start: Offset(0),
-            log_end: Offset(log_end),
-            high_watermark: Offset(log_end),
+            log_end_offset: Offset(log_end_offset),
+            high_watermark: Offset(log_end_offset),
             open_transactions: Some(Vec::new()),
         };
         ElectableCopy { copy, loss }
@@ -674,7 +677,7 @@ mod tests {
               does    elects the best copy (an unclean election): b3 for 1 partition
               then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
                         in sync.
-              copies  orders-0: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
+              copies  orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
                         1000) would lose at least 4000 records
               missing b1 is down, so Tanist cannot compare its copy of orders-0.
               warning If the best copy fails just before the election, Kafka elects the next replica. That loses
@@ -699,8 +702,8 @@ mod tests {
                       removes the replica on b1 from orders-0, because b1 is not registered
               then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
                         in sync.
-              copies  orders-0: b3 (epoch 1, log end 5000) is the best and loses at least 1 record; b2 (epoch 1,
-                        log end 1000) would lose at least 4001 records
+              copies  orders-0: b3 (epoch 1, log end offset 5000) is the best and loses at least 1 record; b2 (epoch 1,
+                        log end offset 1000) would lose at least 4001 records
               missing b1 is not registered, so Tanist cannot compare its copy of orders-0.
               warning If the best copy fails just before the election, Kafka elects the next replica. That loses
                         at least 4001 records. Tanist then stops and pages you.
@@ -729,8 +732,8 @@ mod tests {
                         registered
               then    Clients can read __consumer_offsets-0. Writes with acks=all work again as soon as enough
                         replicas are in sync.
-              copies  __consumer_offsets-0: b3 (epoch 1, log end 5000) is the best and loses an unknown number
-                        of records; b2 (epoch 1, log end 1000) would lose at least 4000 records
+              copies  __consumer_offsets-0: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number
+                        of records; b2 (epoch 1, log end offset 1000) would lose at least 4000 records
               missing b1 is down or not registered, so Tanist cannot compare its copy of __consumer_offsets-0.
               warning If the best copy fails just before the election, Kafka elects the next replica. That loses
                         at least 4000 records. Tanist then stops and pages you.
@@ -773,15 +776,15 @@ mod tests {
               does    elects the best copy (an unclean election): b3 for 1000 partitions
               then    Clients can read 1000 partitions (orders-0..999). Writes with acks=all work again as soon
                         as enough replicas are in sync.
-              copies  orders-900: b3 (epoch 1, log end 5000) is the best and loses at least 500 records; b2
-                        (epoch 1, log end 1000) would lose at least 4500 records
-                      orders-800: b3 (epoch 1, log end 5000) is the best and loses at least 20 records; b2
-                        (epoch 1, log end 1000) would lose at least 4020 records
-                      orders-700: b3 (epoch 1, log end 5000) is the best and loses an unknown number of records;
-                        b2 (epoch 1, log end 1000) would lose at least 4000 records
-                      orders-0: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
+              copies  orders-900: b3 (epoch 1, log end offset 5000) is the best and loses at least 500 records; b2
+                        (epoch 1, log end offset 1000) would lose at least 4500 records
+                      orders-800: b3 (epoch 1, log end offset 5000) is the best and loses at least 20 records; b2
+                        (epoch 1, log end offset 1000) would lose at least 4020 records
+                      orders-700: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number of records;
+                        b2 (epoch 1, log end offset 1000) would lose at least 4000 records
+                      orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
                         1000) would lose at least 4000 records
-                      orders-1: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
+                      orders-1: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
                         1000) would lose at least 4000 records
                       and 995 more partitions; the largest known losses come first (all of them: -o json)
               missing b1 is down, so Tanist cannot compare its copy of 1000 partitions (orders-0..999).

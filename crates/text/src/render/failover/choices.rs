@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::plan::{
-    Candidate, CandidateResult, Drawback, Ineligible, LeaderChoice, LogEndsAge, Promotion, Reasons,
-    Score, WinReason,
+    Candidate, CandidateResult, Drawback, Ineligible, LeaderChoice, LogEndOffsetsAge, Promotion,
+    Reasons, Score, WinReason,
 };
 
 use crate::render::formatting::{TopicNames, count_text, escape, join_and, table, table_text};
@@ -210,7 +210,7 @@ fn reasons(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
         .collect()
 }
 
-/// Says which records the choices give up, and which of them rest on old log ends.
+/// Says which records the choices give up, and which of them rest on old log end offsets.
 pub(crate) fn lag_notes(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
     let mut records_given_up = 0_u64;
     let mut costly = Vec::new();
@@ -220,7 +220,7 @@ pub(crate) fn lag_notes(choices: &[LeaderChoice], names: &TopicNames) -> Vec<Str
             records_given_up = records_given_up.saturating_add(choice.records_given_up);
             costly.extend(choice.partitions.iter());
         }
-        if choice.log_ends == Some(LogEndsAge::Old) {
+        if choice.log_end_offsets == Some(LogEndOffsetsAge::Old) {
             old.extend(choice.partitions.iter());
         }
     }
@@ -236,7 +236,7 @@ pub(crate) fn lag_notes(choices: &[LeaderChoice], names: &TopicNames) -> Vec<Str
     }
     if !old.is_empty() {
         notes.push(format!(
-            "{}: the log ends were some seconds old, so only a large lag counted.",
+            "{}: the log end offsets were some seconds old, so only a large lag counted.",
             names.partitions(&old.into_iter().collect())
         ));
     }
@@ -318,7 +318,7 @@ fn drawback_text(drawback: Drawback) -> String {
             "had failed as a leader, and may not be repaired"
         }
         Drawback::FailingRack => "is in a rack in which several brokers were failing",
-        Drawback::UnknownLogEnd => "had no log end from the present leader epoch",
+        Drawback::UnknownLogEndOffset => "had no log end offset from the present leader epoch",
         Drawback::Slow => "answered slowly",
         Drawback::AlsoSuspected => "was suspected too, and comes later in the replica list",
         Drawback::FailedRecently => "had failed recently",

@@ -55,7 +55,7 @@ pub fn ineligible(why: Ineligible) -> &'static str {
     match why {
         Ineligible::FailedBroker => "it is the failed broker",
         Ineligible::NotInIsr => "it was not in the ISR",
-        Ineligible::LogEndUnknown => "its log end offset was unknown",
+        Ineligible::LogEndOffsetUnknown => "its log end offset was unknown",
         Ineligible::GapUnknown => {
             "the old leader may still be running, and may have many records that a follower lacks"
         }

@@ -441,7 +441,9 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
             let records = count_text(followers.records.unwrap_or_default(), "record");
             format!("{brokers} had fallen behind by {records}")
         }
-        CopyObstacle::UnreadLeader => format!("Tanist cannot read the log ends of {brokers}"),
+        CopyObstacle::UnreadLeader => {
+            format!("Tanist cannot read the log end offsets of {brokers}")
+        }
         CopyObstacle::LeaderLacksMetadata => {
             format!("Tanist cannot confirm that the metadata of {brokers} is up to date")
         }

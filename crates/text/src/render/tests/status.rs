@@ -418,7 +418,10 @@ fn status() -> StatusView {
             hash: None,
             at: LogTime(127_041),
         },
-        missing: BTreeSet::from([MissingData::Report(NodeId(3)), MissingData::LogEnds(b(1))]),
+        missing: BTreeSet::from([
+            MissingData::Report(NodeId(3)),
+            MissingData::LogEndOffsets(b(1)),
+        ]),
         ..StatusView::empty()
     }
 }

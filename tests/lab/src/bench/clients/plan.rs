@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::BrokerId;
 use crate::client::BatchLoad;
-use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 
 /// The default of `broker.heartbeat.interval.ms`.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -225,7 +225,7 @@ impl PlannedRun {
     }
 
     /// Returns how long the nodes must see the traffic before the fault. They need three readings
-    /// of the log ends for a gray failure, and six to know that the traffic is steady.
+    /// of the log end offsets for a gray failure, and six to know that the traffic is steady.
     pub(super) fn lead_time(self) -> Duration {
         if !self.row.has_trio() {
             return Duration::ZERO;
@@ -247,7 +247,7 @@ impl PlannedRun {
             BrokerFault::KillInUse => 9,
             _ => 3,
         };
-        LOG_END_INTERVAL * readings
+        LOG_END_OFFSET_INTERVAL * readings
     }
 
     /// Returns a further delay, so that each round meets the deciding timer at another moment.
@@ -257,7 +257,7 @@ impl PlannedRun {
             (Row::Stock, BrokerFault::FetchFreeze) => ISR_CHECK_INTERVAL,
             (Row::Stock | Row::Tuned, _) => HEARTBEAT_INTERVAL,
             (_, fault) if fault.is_kill() => LEADER_QUERY_INTERVAL,
-            _ => LOG_END_INTERVAL,
+            _ => LOG_END_OFFSET_INTERVAL,
         };
         period * (self.round * 618 % 1_000) / 1_000
     }

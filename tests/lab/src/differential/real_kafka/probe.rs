@@ -59,7 +59,10 @@ pub(super) async fn probe_cluster(
 
     reading.metadata_lag = metadata_lag;
     time::sleep(REPLICATION_DELAY).await;
-    let ends = ask_each(&brokers, |broker| query_log_ends(cluster, names, broker)).await;
+    let ends = ask_each(&brokers, |broker| {
+        query_log_end_offsets(cluster, names, broker)
+    })
+    .await;
     for (broker, answer) in views {
         reading.listed_brokers.insert(
             broker,
@@ -83,7 +86,7 @@ pub(super) async fn probe_cluster(
     }
 
     for (cell, ends) in by_cell(names, ends) {
-        reading.cells.entry(cell).or_default().log_ends = ends;
+        reading.cells.entry(cell).or_default().log_end_offsets = ends;
     }
     for (cell, acks_one) in by_cell(names, acks_one) {
         reading.cells.entry(cell).or_default().acks_one = acks_one;
@@ -188,7 +191,11 @@ async fn produce_to(
         .collect())
 }
 
-async fn query_log_ends(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> PerCell<i64> {
+async fn query_log_end_offsets(
+    cluster: &Cluster,
+    names: &TopicNames,
+    broker: BrokerId,
+) -> PerCell<i64> {
     let connection = open(cluster, broker).await?;
     let wanted: Vec<TopicPartition> = names
         .values()
@@ -249,7 +256,7 @@ async fn sample_metadata_lag(
             continue;
         };
 
-        let end = active_log_end(&answer.body);
+        let end = active_log_end_offset(&answer.body);
         // In combined mode, a node is both voter and broker. The active controller is at the end of
         // the log.
         for reader in answer.body.voters.iter().chain(&answer.body.observers) {
@@ -270,7 +277,7 @@ async fn sample_metadata_lag(
     best
 }
 
-fn active_log_end(quorum: &Quorum) -> Option<i64> {
+fn active_log_end_offset(quorum: &Quorum) -> Option<i64> {
     quorum
         .voters
         .iter()

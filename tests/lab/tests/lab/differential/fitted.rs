@@ -356,7 +356,8 @@ fn time_until_a_fenced_broker_returns_matches_recordings() {
 #[test]
 fn catch_up_rate_matches_recordings() {
     let replica_3 = |line: &CellRecord, stage, expected: &str| {
-        stage_record(line, stage).is_some_and(|stage_record| stage_record.log_ends["3"] == expected)
+        stage_record(line, stage)
+            .is_some_and(|stage_record| stage_record.log_end_offsets["3"] == expected)
     };
     let copies = |line: &&CellRecord| {
         line.state == InitialState::Throttled

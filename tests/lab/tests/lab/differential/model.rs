@@ -697,7 +697,7 @@ impl ModelRunner {
                     .cells
                     .entry(cell)
                     .or_default()
-                    .log_ends
+                    .log_end_offsets
                     .insert(broker, end);
             }
         }
@@ -749,18 +749,19 @@ impl ModelRunner {
             let voters = quorum
                 .voters
                 .into_iter()
-                .map(|(id, position)| (BrokerId(id.0), position.log_end));
+                .map(|(id, position)| (BrokerId(id.0), position.log_end_offset));
             let observers = quorum
                 .observers
                 .into_iter()
-                .map(|(id, position)| (id, position.log_end));
+                .map(|(id, position)| (id, position.log_end_offset));
 
             for (id, at) in observers
                 .chain(voters)
-                .chain([(BrokerId(quorum.leader.0), quorum.log_end)])
+                .chain([(BrokerId(quorum.leader.0), quorum.log_end_offset)])
             {
                 if let Some(metadata_lag) = best.get_mut(&id) {
-                    let level = at == quorum.log_end || *metadata_lag == MetadataLag::CaughtUp;
+                    let level =
+                        at == quorum.log_end_offset || *metadata_lag == MetadataLag::CaughtUp;
                     *metadata_lag = if level {
                         MetadataLag::CaughtUp
                     } else {
@@ -862,15 +863,16 @@ fn produce_result(answer: Result<Answer, ReadError>) -> Result<(), ReadError> {
 
 fn end(answer: &Result<Answer, ReadError>, id: PartitionId) -> Result<i64, ReadError> {
     match answer {
-        Ok(Answer::Offsets { log_ends: ends, .. }) => {
-            match ends.iter().find(|(of, _)| *of == id).map(|(_, end)| end) {
-                Some(Ok(end)) => Ok(i64::try_from(end.offset.0).unwrap()),
-                Some(Err(code)) => Err(ReadError::Kafka(code.to_string())),
-                None => Err(ReadError::TimedOut),
-            }
-        }
+        Ok(Answer::Offsets {
+            log_end_offsets: ends,
+            ..
+        }) => match ends.iter().find(|(of, _)| *of == id).map(|(_, end)| end) {
+            Some(Ok(end)) => Ok(i64::try_from(end.offset.0).unwrap()),
+            Some(Err(code)) => Err(ReadError::Kafka(code.to_string())),
+            None => Err(ReadError::TimedOut),
+        },
         Ok(Answer::Error(code)) => Err(ReadError::Kafka(code.to_string())),
-        Ok(other) => panic!("log ends: {other:?}"),
+        Ok(other) => panic!("log end offsets: {other:?}"),
         Err(error) => Err(error.clone()),
     }
 }

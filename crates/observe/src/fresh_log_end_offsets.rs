@@ -1,4 +1,4 @@
-//! Reads the log ends of a failed leader's followers, so that lag can decide who takes over.
+//! Reads the log end offsets of a failed leader's followers, so that lag can decide who takes over.
 //!
 //! The regular readings are up to 5 s old, and each broker is read at another moment. A follower
 //! that has just fallen behind looks healthy in them. So Tanist's leader asks all followers at once
@@ -26,7 +26,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
-    FreshLogEndsReading, LOG_END_INTERVAL, LogEnd, ProbeRequest,
+    FreshLogEndOffsetsReading, LOG_END_OFFSET_INTERVAL, LogEndOffset, ProbeRequest,
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
@@ -39,9 +39,9 @@ const ROUND_TRIPS_MAX: u32 = 3;
 /// A broker is busier than usual when another one has just died.
 const ANSWER_MARGIN: Duration = Duration::from_millis(100);
 
-/// The margin if no older log end can stand in. A follower without one, as in a new topic, cannot
-/// lead at all. A leader's older log end may lack a burst. In this time, a broker can answer for
-/// about 20,000 partitions.
+/// The margin if no older log end offset can stand in. A follower without one, as in a new topic,
+/// cannot lead at all. A leader's older log end offset may lack a burst. In this time, a broker can
+/// answer for about 20,000 partitions.
 const NEEDED_ANSWER_MARGIN: Duration = Duration::from_millis(400);
 
 /// No failover waits longer, however slow the followers are, and however many reads follow each
@@ -50,7 +50,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The reads of one Raft leader.
 #[derive(Debug, Default)]
-pub struct FreshLogEnds {
+pub struct FreshLogEndOffsets {
     /// The leaders that show signs of a failure, and whose followers were asked.
     leaders: BTreeMap<BrokerId, FailingLeader>,
     /// When the followers of each broker were last asked. A connection that closes again and again
@@ -64,7 +64,7 @@ pub struct FreshLogEnds {
     waiting_since: Option<Timestamp>,
     last_read: u64,
     /// All answers in the form of a snapshot. `None` if they have changed since the last one.
-    answers: Option<PerReplica<LogEnd>>,
+    answers: Option<PerReplica<LogEndOffset>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -81,13 +81,13 @@ struct AskedPartition {
     /// The epoch at the time of the read. There has been no election since.
     epoch_at_read: LeaderEpoch,
     read: u64,
-    ends: BTreeMap<BrokerId, LogEnd>,
+    ends: BTreeMap<BrokerId, LogEndOffset>,
 }
 
-impl FreshLogEnds {
+impl FreshLogEndOffsets {
     /// Returns the reads that this snapshot makes necessary, and forgets the answers about brokers
     /// that work again or lead nothing.
-    pub fn probe_missing_log_ends(
+    pub fn probe_missing_log_end_offsets(
         &mut self,
         now: Timestamp,
         health: &ClusterHealth,
@@ -120,7 +120,7 @@ impl FreshLogEnds {
 
             let has_older_ends = partitions
                 .iter()
-                .all(|id| snapshot.log_ends.get(id, follower).is_some());
+                .all(|id| snapshot.log_end_offsets.get(id, follower).is_some());
             let margin = if has_older_ends && !answering.contains(&follower) {
                 ANSWER_MARGIN
             } else {
@@ -136,7 +136,7 @@ impl FreshLogEnds {
             } else {
                 vec![partitions]
             };
-            probes.push(ProbeRequest::FreshLogEnds {
+            probes.push(ProbeRequest::FreshLogEndOffsets {
                 read: self.last_read,
                 follower,
                 requests,
@@ -166,7 +166,7 @@ impl FreshLogEnds {
         self.leaders
             .retain(|broker, _| failing.contains_key(broker));
         self.recent_reads
-            .retain(|_, at| now.since(*at) < LOG_END_INTERVAL);
+            .retain(|_, at| now.since(*at) < LOG_END_OFFSET_INTERVAL);
 
         let mut to_read = BTreeSet::new();
         for (broker, finding) in failing {
@@ -225,8 +225,8 @@ impl FreshLogEnds {
     }
 
     /// Stores an answer. Returns whether a failover has waited for it.
-    pub fn note(&mut self, reading: &FreshLogEndsReading) -> bool {
-        for (id, end) in &reading.log_ends {
+    pub fn note(&mut self, reading: &FreshLogEndOffsetsReading) -> bool {
+        for (id, end) in &reading.log_end_offsets {
             if let Some(asked) = self.partitions.get_mut(id)
                 && asked.read == reading.read
                 && asked.leader != reading.follower
@@ -241,8 +241,8 @@ impl FreshLogEnds {
     }
 
     /// Returns whether a failure is confirmed, and a follower that could lead is about to answer.
-    /// Call it after [`Self::probe_missing_log_ends`], with the same snapshot.
-    pub fn awaits_log_ends(
+    /// Call it after [`Self::probe_missing_log_end_offsets`], with the same snapshot.
+    pub fn awaits_log_end_offsets(
         &mut self,
         now: Timestamp,
         snapshot: &Snapshot,
@@ -278,11 +278,12 @@ impl FreshLogEnds {
         };
     }
 
-    /// Returns the value for [`Snapshot::fresh_log_ends`], for a snapshot with this metadata.
+    /// Returns the value for [`Snapshot::fresh_log_end_offsets`], for a snapshot with this
+    /// metadata.
     ///
     /// The answers must fit the very first snapshot that shows a new epoch, because that one can
     /// already get a plan. With answers of the old epoch, no follower would seem to lag.
-    pub fn answers(&mut self, metadata: &Arc<ClusterMetadata>) -> PerReplica<LogEnd> {
+    pub fn answers(&mut self, metadata: &Arc<ClusterMetadata>) -> PerReplica<LogEndOffset> {
         if !self.partitions.is_empty() && !Arc::ptr_eq(&self.metadata, metadata) {
             self.answers = None;
             self.partitions.retain(|id, asked| {
@@ -328,7 +329,7 @@ impl AskedPartition {
     }
 
     /// Counts all epochs since the read as the present one. Logs only diverge in an election.
-    fn in_present_epoch(&self, mut end: LogEnd) -> LogEnd {
+    fn in_present_epoch(&self, mut end: LogEndOffset) -> LogEndOffset {
         if let Some(epoch) = &mut end.leader_epoch
             && (self.epoch_at_read..self.leader_epoch).contains(&*epoch)
         {
@@ -421,5 +422,5 @@ fn may_have_traffic(id: &PartitionId, follower: BrokerId, snapshot: &Snapshot) -
         .replicas
         .iter()
         .any(|replica| snapshot.records_in_per_sec.get(id, *replica).is_some());
-    has_rate || snapshot.log_ends.get(id, follower).is_none()
+    has_rate || snapshot.log_end_offsets.get(id, follower).is_none()
 }

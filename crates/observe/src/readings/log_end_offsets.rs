@@ -9,7 +9,7 @@ use std::time::Duration;
 use tanist_failover::timing::READING_GAP_MIN;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::kafka::per_replica::BrokerValues;
 
@@ -20,8 +20,8 @@ pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The newest log end offset of each replica of one broker, with the time of its request and the
 /// growth of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct BrokerLogEnds {
-    log_ends: BrokerValues<LogEnd>,
+pub struct BrokerLogEndOffsets {
+    log_end_offsets: BrokerValues<LogEndOffset>,
     /// When the request for each offset was sent.
     requested_at: Vec<Timestamp>,
     growth: Vec<Growth>,
@@ -34,17 +34,17 @@ pub struct BrokerLogEnds {
 
 /// A log without a record for this long is idle. A shorter gap can come from a failure, which
 /// stalls producers.
-pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
+pub const IDLE_AFTER: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(6);
 
 /// A log is busy if each regular reading has shown it grow for this long. Its producers then pause
-/// for less than [`LOG_END_INTERVAL`], so a longer pause means that they have stopped.
-const BUSY_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2);
+/// for less than [`LOG_END_OFFSET_INTERVAL`], so a longer pause means that they have stopped.
+const BUSY_AFTER: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
 /// The newest reading of one replica.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ReplicaLogEnd {
+pub(crate) struct ReplicaLogEndOffset {
     pub(crate) id: PartitionId,
-    pub(super) end: LogEnd,
+    pub(super) end: LogEndOffset,
     pub(crate) requested_at: Timestamp,
     pub(crate) records_per_s: u64,
     pub(crate) growth: Growth,
@@ -73,7 +73,7 @@ pub(crate) struct Growth {
     pub(crate) grew_fast_after: Option<Timestamp>,
 }
 
-impl ReplicaLogEnd {
+impl ReplicaLogEndOffset {
     pub(crate) fn has_grown_after(&self, time: Timestamp) -> bool {
         self.growth
             .grew_after
@@ -136,7 +136,7 @@ impl ReplicaLogEnd {
             } else {
                 // The last reading of an idle log can be a minute old.
                 self.requested_at
-                    .max(fresh.requested_at.minus(LOG_END_INTERVAL * 2))
+                    .max(fresh.requested_at.minus(LOG_END_OFFSET_INTERVAL * 2))
             },
             grew_after: Some(self.requested_at),
             still_since: fresh.requested_at,
@@ -153,29 +153,33 @@ impl ReplicaLogEnd {
     }
 }
 
-impl BrokerLogEnds {
+impl BrokerLogEndOffsets {
     /// Stores a reading of all or some replicas. For each replica, the newest request counts.
     pub(super) fn note(&mut self, reading: &OffsetsReading) {
         let requested_at = reading.sent_at;
-        let rows = reading.log_ends.iter().map(|(id, end)| ReplicaLogEnd {
-            id: *id,
-            end: *end,
-            requested_at,
-            records_per_s: 0,
-            growth: Growth {
-                earlier_records_per_s: 0,
-                steady_since: requested_at,
-                grew_after: None,
-                still_since: requested_at,
-                epoch_since: requested_at,
-                is_of_present_epoch: false,
-                has_outlasted_epoch: false,
-                grew_fast_after: None,
-            },
-        });
+        let rows = reading
+            .log_end_offsets
+            .iter()
+            .map(|(id, end)| ReplicaLogEndOffset {
+                id: *id,
+                end: *end,
+                requested_at,
+                records_per_s: 0,
+                growth: Growth {
+                    earlier_records_per_s: 0,
+                    steady_since: requested_at,
+                    grew_after: None,
+                    still_since: requested_at,
+                    epoch_since: requested_at,
+                    is_of_present_epoch: false,
+                    has_outlasted_epoch: false,
+                    grew_fast_after: None,
+                },
+            });
 
         let mut fresh = rows.peekable();
-        let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
+        let mut merged =
+            Vec::with_capacity(self.requested_at.len().max(reading.log_end_offsets.len()));
         for known in self.replicas() {
             while let Some(row) = fresh.next_if(|row| row.id < known.id) {
                 merged.push(row);
@@ -185,7 +189,7 @@ impl BrokerLogEnds {
                 .next_if(|row| row.id == known.id)
                 .filter(|row| row.requested_at >= known.requested_at);
             merged.push(match same {
-                Some(row) => ReplicaLogEnd {
+                Some(row) => ReplicaLogEndOffset {
                     records_per_s: growth_rate(&known, &row),
                     growth: known.growth_until(&row),
                     ..row
@@ -201,7 +205,7 @@ impl BrokerLogEnds {
 
     /// Forgets replicas that the broker no longer has, for example after a topic was deleted.
     pub(super) fn retain_replicas(&mut self, broker: BrokerId, metadata: &ClusterMetadata) {
-        let kept: Vec<ReplicaLogEnd> = self
+        let kept: Vec<ReplicaLogEndOffset> = self
             .replicas()
             .filter(|row| {
                 let partition = metadata.partitions.get(&row.id);
@@ -211,9 +215,9 @@ impl BrokerLogEnds {
         self.replace(&kept);
     }
 
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaLogEnd> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaLogEndOffset> {
         let mut rates = self.records_per_s.iter().peekable();
-        self.log_ends
+        self.log_end_offsets
             .iter()
             .zip(&self.requested_at)
             .zip(&self.growth)
@@ -221,7 +225,7 @@ impl BrokerLogEnds {
                 let rate = rates
                     .next_if(|(of, _)| of == id)
                     .map_or(0, |(_, rate)| *rate);
-                ReplicaLogEnd {
+                ReplicaLogEndOffset {
                     id: *id,
                     end: *end,
                     requested_at: *at,
@@ -231,7 +235,7 @@ impl BrokerLogEnds {
             })
     }
 
-    fn replace(&mut self, rows: &[ReplicaLogEnd]) {
+    fn replace(&mut self, rows: &[ReplicaLogEndOffset]) {
         let rates = Arc::new(
             rows.iter()
                 .filter(|row| row.records_per_s > 0)
@@ -240,7 +244,7 @@ impl BrokerLogEnds {
         );
 
         *self = Self {
-            log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
+            log_end_offsets: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
             requested_at: rows.iter().map(|row| row.requested_at).collect(),
             growth: rows.iter().map(|row| row.growth).collect(),
             oldest: rows
@@ -258,26 +262,29 @@ impl BrokerLogEnds {
     }
 
     /// Returns the offsets that were requested at `oldest` or later.
-    pub fn since(&self, oldest: Timestamp) -> BrokerValues<LogEnd> {
+    pub fn since(&self, oldest: Timestamp) -> BrokerValues<LogEndOffset> {
         if self.oldest >= oldest {
-            return Arc::clone(&self.log_ends);
+            return Arc::clone(&self.log_end_offsets);
         }
         if self.newest < oldest {
             return BrokerValues::default();
         }
 
         let recent = self
-            .log_ends
+            .log_end_offsets
             .iter()
             .zip(&self.requested_at)
             .filter(|(_, requested_at)| **requested_at >= oldest);
         Arc::new(recent.map(|(end, _)| *end).collect())
     }
 
-    /// Returns the log end of one replica, and when it was requested.
-    pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
+    /// Returns the log end offset of one replica, and when it was requested.
+    pub fn get(&self, partition: &PartitionId) -> Option<(LogEndOffset, Timestamp)> {
         let index = self.index_of(partition)?;
-        Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
+        Some((
+            self.log_end_offsets.get(index)?.1,
+            *self.requested_at.get(index)?,
+        ))
     }
 
     /// Returns up to when the records of one replica have been counted. Each round reads all new
@@ -288,7 +295,7 @@ impl BrokerLogEnds {
 
     /// Returns whether the broker had no replicas in a reading of this time or a later one.
     pub(crate) fn was_empty_since(&self, time: Timestamp) -> bool {
-        self.log_ends.is_empty() && self.newest >= time
+        self.log_end_offsets.is_empty() && self.newest >= time
     }
 
     /// Returns for how long the readings have shown the same end of one replica.
@@ -314,7 +321,7 @@ impl BrokerLogEnds {
     ) -> Option<Timestamp> {
         let (end, requested_at) = self.get(partition)?;
         if end.leader_epoch? < epoch {
-            return Some(requested_at.plus(LOG_END_INTERVAL * 2));
+            return Some(requested_at.plus(LOG_END_OFFSET_INTERVAL * 2));
         }
 
         Some(self.growth.get(self.index_of(partition)?)?.epoch_since)
@@ -344,7 +351,7 @@ impl BrokerLogEnds {
     }
 
     fn index_of(&self, partition: &PartitionId) -> Option<usize> {
-        self.log_ends
+        self.log_end_offsets
             .binary_search_by_key(partition, |(id, _)| *id)
             .ok()
     }
@@ -357,7 +364,7 @@ impl BrokerLogEnds {
 
 /// Keeps the old rate until the log is idle, because all logs of a partition stop when its leader
 /// fails.
-fn growth_rate(known: &ReplicaLogEnd, fresh: &ReplicaLogEnd) -> u64 {
+fn growth_rate(known: &ReplicaLogEndOffset, fresh: &ReplicaLogEndOffset) -> u64 {
     let interval = fresh.requested_at.since(known.requested_at);
     let gained = fresh.end.offset.0.saturating_sub(known.end.offset.0);
     if gained == 0 && fresh.requested_at.since(known.growth.still_since) >= IDLE_AFTER {

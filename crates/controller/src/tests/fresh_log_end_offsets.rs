@@ -1,4 +1,4 @@
-//! When the leader reads the log ends of followers, and how long a failover waits for them.
+//! When the leader reads the log end offsets of followers, and how long a failover waits for them.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use super::world::{VICTIM, World};
 use tanist_failover::fixture::partition;
 use tanist_model::basics::ids::{BrokerId, Listener};
 use tanist_model::failover::observation::{ConnectionEvent, Fact, PingOutcome, ProbeRequest};
-use tanist_model::failover::plan::{LeaderChoice, LogEndsAge};
+use tanist_model::failover::plan::{LeaderChoice, LogEndOffsetsAge};
 use tanist_model::operator::request::RequestBody;
 
 /// Returns the sizes of the requests in each read from b2.
 fn reads(world: &World) -> Vec<Vec<usize>> {
     let mut reads = Vec::new();
     for probe in &world.probes {
-        if let ProbeRequest::FreshLogEnds {
+        if let ProbeRequest::FreshLogEndOffsets {
             follower: BrokerId(2),
             requests,
             ..
@@ -52,7 +52,10 @@ fn read_at_the_first_sign_serves_the_failover() {
 
     world.kill_and_commit();
     assert_eq!(reads(&world), [[6]]);
-    assert_eq!(first_choice(&world).log_ends, Some(LogEndsAge::Fresh));
+    assert_eq!(
+        first_choice(&world).log_end_offsets,
+        Some(LogEndOffsetsAge::Fresh)
+    );
 }
 
 #[test]
@@ -103,7 +106,10 @@ fn silent_follower_delays_the_failover_only_briefly() {
     world.tick_after(Duration::from_millis(150));
     world.commit();
     assert_eq!(world.sent.len(), 1);
-    assert_eq!(first_choice(&world).log_ends, Some(LogEndsAge::Old));
+    assert_eq!(
+        first_choice(&world).log_end_offsets,
+        Some(LogEndOffsetsAge::Old)
+    );
 }
 
 #[test]
@@ -117,7 +123,7 @@ fn partitions_seen_after_the_first_sign_are_read_once() {
 }
 
 #[test]
-fn first_plan_after_a_new_epoch_can_compare_the_log_ends() {
+fn first_plan_after_a_new_epoch_can_compare_the_log_end_offsets() {
     let mut world = auto();
     let reason = "the plan waits for the new epoch".parse().unwrap();
     world.request_and_commit(1, RequestBody::Pause { reason });
@@ -134,7 +140,9 @@ fn first_plan_after_a_new_epoch_can_compare_the_log_ends() {
     assert_eq!(world.sent.len(), 1);
     let decisions = world.decisions();
     let snapshot = &decisions.last().unwrap().snapshot;
-    let end = snapshot.fresh_log_ends.get(&partition(0), BrokerId(2));
+    let end = snapshot
+        .fresh_log_end_offsets
+        .get(&partition(0), BrokerId(2));
     assert_eq!(
         end.unwrap().leader_epoch,
         Some(world.metadata.partitions[&partition(0)].leader_epoch)
