@@ -23,10 +23,10 @@ mod link;
 mod log_dirs;
 mod login;
 mod metadata;
-mod moves;
 mod offsets;
 mod quorum;
 pub mod reader;
+mod reassignments;
 mod security;
 mod tls;
 mod token;
@@ -56,10 +56,10 @@ pub use groups::{Commits, GroupProtocol, ListedGroup, Members, PerGroup};
 pub use log_dirs::{HostedReplica, LogDir};
 pub use login::salt_password;
 pub use metadata::{BrokerNode, MetadataView, PartitionView, TopicFilter, TopicView};
-pub use moves::{Order, Reassigning, millis, topic_name};
 pub use offsets::{EndOffset, FoundRecord, LogPoint, ReplicaSide};
 pub use quorum::{Quorum, QuorumNode, QuorumReplica};
 pub use reader::Malformed;
+pub use reassignments::{Order, Reassigning, millis, topic_name};
 pub use security::{
     HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions,
 };

@@ -22,8 +22,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::connection::Decoded;
-use super::moves::{millis, topic_name};
 use super::reader::{Malformed, Reader};
+use super::reassignments::{millis, topic_name};
 use super::{Answer, Api, Connection, ResponseError, WireError};
 use tanist_model::change::plan::TopicToCreate;
 

@@ -13,7 +13,7 @@ use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
     Api, Operation, acls, admin, cluster, copies, groups, leader_epochs, log_dirs, login, metadata,
-    moves, offsets, quorum, topics, versions,
+    offsets, quorum, reassignments, topics, versions,
 };
 
 const LAB_REQUESTS: [Api; 4] = [
@@ -54,7 +54,7 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeProducers => decode_to_text(api, version, bytes, copies::decode_transactions),
         Api::DescribeLogDirs => decode_to_text(api, version, bytes, log_dirs::decode),
         Api::ListPartitionReassignments => {
-            decode_to_text(api, version, bytes, moves::decode_reassignments)
+            decode_to_text(api, version, bytes, reassignments::decode_reassignments)
         }
         Api::DescribeConfigs => decode_to_text(api, version, bytes, admin::decode_settings),
         Api::OffsetForLeaderEpoch => decode_to_text(api, version, bytes, leader_epochs::decode),
@@ -67,9 +67,9 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::CreatePartitions => {
             decode_to_text(api, version, bytes, admin::decode_create_partitions)
         }
-        Api::ElectLeaders => decode_to_text(api, version, bytes, moves::decode_elect),
+        Api::ElectLeaders => decode_to_text(api, version, bytes, reassignments::decode_elect),
         Api::AlterPartitionReassignments => {
-            decode_to_text(api, version, bytes, moves::decode_reassign)
+            decode_to_text(api, version, bytes, reassignments::decode_reassign)
         }
         Api::IncrementalAlterConfigs => decode_to_text(api, version, bytes, admin::decode_altered),
         Api::UnregisterBroker => decode_to_text(api, version, bytes, cluster::decode_unregister),
