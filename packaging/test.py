@@ -53,7 +53,7 @@ def create_certificates(tanist: list, folder: str) -> None:
 
 
 def settings(node: int, ports: dict[int, int], http_port: int, folder: str, certificates: str) -> str:
-    """The settings of a node whose Kafka cluster does not answer. Tanist's own records need none."""
+    """The settings of a node whose Kafka cluster does not respond. Tanist's own records need none."""
     peers = ", ".join(f'{{ id = {id}, address = "127.0.0.1:{port}" }}' for id, port in ports.items())
     return f"""node.id = {node}
 node.cluster = "dist-test"
@@ -168,14 +168,14 @@ def check_watch(root: Path, image: dict, broker: str) -> None:
         token = re.search(rf"http://localhost:{port}/sign-in\?token=(\S+)", log.read_text())[1]
         for path, refused in {"/": 303, "/api/v1/status": 401, "/metrics": 401}.items():
             for visited in (server, f"localhost:{port}"):
-                assert fetch(visited, path)[0] == refused, f"{visited}{path} answers without the token"
+                assert fetch(visited, path)[0] == refused, f"{visited}{path} responds without the token"
             assert fetch(server, path, Authorization="Bearer tanist_x")[0] == refused, f"{path} takes a wrong token"
-            wait_for(f"an answer at {path}", lambda: fetch(server, path, Authorization=f"Bearer {token}")[0] == 200)
+            wait_for(f"a response at {path}", lambda: fetch(server, path, Authorization=f"Bearer {token}")[0] == 200)
         cookie = re.search(r"tanist-session=[^;]+", fetch(server, f"/sign-in?token={token}")[1])[0]
         shown = ("| shop</title>", 'href="/brokers/b1"')
         wait_for("a page with the broker", lambda: all(part in fetch(server, "/", Cookie=cookie)[1] for part in shown))
     assert watch.returncode == 0 and not list((root / "tmp").iterdir()), "`tanist watch` has not tidied up"
-    say(f"the image reads the variables of kafka-ui, and answers at {host} only with its token")
+    say(f"the image reads the variables of kafka-ui, and responds at {host} only with its token")
 
 
 def check_pod(manifests: str) -> None:

@@ -33,12 +33,12 @@ def wait_for(what: str, ready) -> None:
 
 
 def fetch(server: str, path: str, **headers: str) -> tuple[int, str]:
-    """Returns the status, and the headers with the body. Follows no redirect. Without an answer, the status is 0."""
+    """Returns the status, and the headers with the body. Follows no redirect. Without a response, the status is 0."""
     try:
         connection = http.client.HTTPConnection(server, timeout=5)
         connection.request("GET", path, headers=headers)
-        answer = connection.getresponse()
-        return answer.status, f"{answer.headers}{answer.read().decode()}"
+        response = connection.getresponse()
+        return response.status, f"{response.headers}{response.read().decode()}"
     except OSError:
         return 0, ""
 

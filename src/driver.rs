@@ -201,7 +201,7 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
         loop {
             // The order matters after this loop was delayed. Events of the Raft log come before
             // observations, so that the controller learns of a new term before it decides again.
-            // Ticks come late, because they turn silence into timeouts: an answer that still waits
+            // Ticks come late, because they turn silence into timeouts: a response that still waits
             // in the queue must count first. A late tick also worsens this node's health score, and
             // a node in poor health does not vote. So the requests of people come after the tick.
             tokio::select! {
@@ -494,7 +494,7 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
             Effect::Send { to, message } => self.ports.consensus.send(to, message),
             // Another node can become the leader while this task runs, and Kafka would carry out
             // the requests of both. So the actuator checks `term` and `within` before each request
-            // (invariant 2). The driver never repeats a step: if Kafka does not answer, the
+            // (invariant 2). The driver never repeats a step: if Kafka does not respond, the
             // controller reads the result back (decision 5).
             Effect::Apply {
                 operation,

@@ -565,7 +565,7 @@ pub(super) fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOp
             node: settings.node.id,
             cluster: cluster.clone(),
         },
-        answer_within: AUDIT_QUERY_TIMEOUT,
+        respond_within: AUDIT_QUERY_TIMEOUT,
     }
 }
 
@@ -819,7 +819,7 @@ pub(super) async fn refusal_by_peer(
     options.peers = BTreeMap::from([(peer.id, peer_address(peer))]);
     let (events, mut inbound) = mpsc::channel(16);
     let _links = PeerLinks::start(options, events).await?;
-    let answer = async {
+    let response = async {
         while let Some(event) = inbound.recv().await {
             match event {
                 LinkEvent::Up(_) | LinkEvent::Down { .. } => return None,
@@ -830,7 +830,7 @@ pub(super) async fn refusal_by_peer(
         None
     };
 
-    Ok(tokio::time::timeout(PEER_CHECK_TIMEOUT, answer)
+    Ok(tokio::time::timeout(PEER_CHECK_TIMEOUT, response)
         .await
         .ok()
         .flatten())

@@ -44,7 +44,7 @@ pub trait Actuator: Send + Sync {
 
     /// Reads the metadata from two brokers outside `excluded`, to verify a plan. Returns the
     /// metadata of each broker, so that a broker with old metadata is noticed. Fewer brokers may
-    /// answer within the time limit. Such a result comes a little later, because the controller
+    /// respond within the time limit. Such a result comes a little later, because the controller
     /// repeats the read-back at once.
     fn read_back(
         &self,

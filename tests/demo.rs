@@ -414,8 +414,8 @@ fn pages_work_in_a_browser() {
     );
 }
 
-/// Schemathesis sends valid and invalid requests, and compares the answers with the description of
-/// the API.
+/// Schemathesis sends valid and invalid requests, and compares the responses with the description
+/// of the API.
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "needs PyPI")]
 fn api_keeps_to_its_description() {
@@ -453,7 +453,7 @@ fn api_keeps_to_its_description() {
             "--exclude-checks",
             "positive_data_acceptance",
         ])
-        // The simulated Kafka accepts no real connections, so this answer is always 503.
+        // The simulated Kafka accepts no real connections, so this response is always 503.
         .args(["--exclude-path", "/api/v1/checkup"])
         .output()
         .expect("it starts");
@@ -490,7 +490,7 @@ fn people_sign_in_at_an_identity_provider() {
     );
 }
 
-/// Returns an answer with its headers.
+/// Returns a response with its headers.
 fn fetch(address: &str, path: &str, host: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the node listens");
     write!(
@@ -498,9 +498,9 @@ fn fetch(address: &str, path: &str, host: &str) -> String {
         "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
     )
     .expect("it reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("text");
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("text");
+    response
 }
 
 #[test]
@@ -562,7 +562,7 @@ fn simulated_nodes_answer_the_command_line() {
     }
 
     assert!(fetch(&page, "/tanist.css", &page).contains("--tanist"));
-    // Like Prometheus, ask again if the node was too busy to answer in time.
+    // Like Prometheus, ask again if the node was too busy to respond in time.
     let has_metrics = |_| {
         std::thread::sleep(Duration::from_millis(300));
         fetch(&page, "/metrics", "any.example").contains("tanist_partitions 6")

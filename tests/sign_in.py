@@ -29,7 +29,7 @@ def wait_for(address: str) -> None:
             httpx.get(address)
             return
         except httpx.HTTPError:
-            assert time.monotonic() < end, f"{address} does not answer"
+            assert time.monotonic() < end, f"{address} does not respond"
             time.sleep(0.1)
 
 

@@ -202,7 +202,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         client_traffic: tanist_model::failover::observation::ClientTraffic::Unknown,
         new_connection_error: None,
         long_pauses: 0,
-        slow_answers: None,
+        slow_responses: None,
         is_too_slow_for_plans: false,
     };
 

@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, MetadataReading, Observation, ReadScope,
+    CopiesReading, CopyResponse, Fact, MetadataReading, Observation, ReadScope,
 };
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_observe::readings::Readings;
@@ -116,7 +116,7 @@ fn copies(metadata: &ClusterMetadata, broker: BrokerId, log_end_offset: Offset) 
             high_watermark: log_end_offset,
             open_transactions: Some(Vec::new()),
         };
-        copies.insert(*id, (partition.leader_epoch, CopyAnswer::Described(copy)));
+        copies.insert(*id, (partition.leader_epoch, CopyResponse::Described(copy)));
     }
 
     Fact::Copies(CopiesReading {

@@ -72,7 +72,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: Kafka's controller does not answer through any broker
+          summary: Kafka's controller does not respond through any broker
           description: "Tanist cannot fail over. Either the brokers still forward to a lost controller, or none is active. Start the controllers that are down; a majority must run"
           runbook: docs/reference/alerts.md#kafka-alerts
       - alert: KafkaControllerDown

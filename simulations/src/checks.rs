@@ -230,7 +230,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "L4",
         "the outcome of each plan is recorded within 60 s of its commit, and for a change within \
-         3 s; an unanswered step of a change or a failback gives way to a failover",
+         3 s; a step of a change or a failback that gets no response gives way to a failover",
     ),
     ("L5", "the original replica orders are restored"),
     (
@@ -253,7 +253,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
 ];
 
 /// How long a past fault can still have effects. A stopped broker may stay in the ISR until its
-/// session of 9 s expires and counts as healthy only after 10 s of answers. Metadata records,
+/// session of 9 s expires and counts as healthy only after 10 s of responses. Metadata records,
 /// reports and a commit take a little longer. Until then there is no deadline for the next fault,
 /// and a finding may be about the last one.
 pub(crate) const AFTEREFFECTS_MAX: Duration = Duration::from_secs(25);
@@ -321,8 +321,8 @@ pub(crate) struct BrokerFault {
 }
 
 impl BrokerFault {
-    /// Returns whether the fault can leave all Tanist nodes without any answer of the broker.
-    fn stops_answers(&self) -> bool {
+    /// Returns whether the fault can leave all Tanist nodes without any response from the broker.
+    fn stops_responses(&self) -> bool {
         match self.kind {
             FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _) => {
                 !matches!(listeners, AffectedListeners::Only(_))
@@ -404,8 +404,8 @@ struct SendPermit {
     applied: BTreeSet<u16>,
     done: BTreeSet<u16>,
     failed: Option<u16>,
-    /// A step without an answer that has not been read back yet.
-    unanswered: Option<u16>,
+    /// A step without a response that has not been read back yet.
+    without_response: Option<u16>,
     /// Whether a record has confirmed the plan since its last step.
     confirmed: bool,
 }
@@ -427,7 +427,7 @@ impl SendPermit {
             applied: BTreeSet::new(),
             done: BTreeSet::new(),
             failed: None,
-            unanswered: None,
+            without_response: None,
             confirmed: false,
         }
     }
@@ -468,7 +468,7 @@ pub(crate) struct Checks {
     open_intents: BTreeMap<PlanDigest, Timestamp>,
     /// The longest delay of the brokers' metadata since no intent was open.
     metadata_delay_of_open_intents: Duration,
-    /// Since when a failover waits for the unanswered step of a plan that can wait.
+    /// Since when a failover waits for the response to a step of a plan that can wait.
     failover_waits_since: Option<Timestamp>,
     approvals: BTreeMap<PlanDigest, BTreeSet<Person>>,
     rejections: rejections::Rejections,

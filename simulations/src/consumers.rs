@@ -15,8 +15,8 @@ use kafka_protocol::ResponseError;
 use super::event_queue::EventQueue;
 use super::kafka::Kafka;
 use super::kafka::protocol::{
-    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
-    FetchRequest,
+    CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, FetchRequest,
+    Response,
 };
 use super::kafka::spec::{ClusterSpec, WriteRate};
 use super::kafka::truth::UncleanElection;
@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a consumer waits for a broker before it asks another one for the leader. Kafka clients
 /// wait for 30 s (`request.timeout.ms`), but the first seconds after a fault matter most here.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
@@ -59,7 +59,7 @@ struct Consumer {
     number: u32,
     partition: PartitionId,
     next_broker: usize,
-    /// The newest known leader epoch, and its leader while that one answers.
+    /// The newest known leader epoch, and its leader while that one responds.
     epoch: Option<LeaderEpoch>,
     leader: Option<BrokerId>,
     pending: Option<PendingRequest>,
@@ -186,7 +186,7 @@ impl Consumer {
         }
 
         if let Some(pending) = self.pending {
-            if now.since(pending.since) < ANSWER_TIMEOUT {
+            if now.since(pending.since) < RESPONSE_TIMEOUT {
                 return;
             }
             kafka.close(now, pending.line);
@@ -238,15 +238,15 @@ impl Consumer {
         };
 
         match &delivery.event {
-            ClientEvent::Answered {
-                answer,
+            ClientEvent::Responded {
+                response,
                 throttle_time,
             } if delivery.call == pending.call => {
                 self.pending = None;
                 self.throttled_until = now.plus(throttle_time.unwrap_or_default());
-                let losses = self.on_answer(answer);
+                let losses = self.on_response(response);
                 // Read from the new leader at once.
-                if matches!(**answer, Answer::PartitionLeader { .. })
+                if matches!(**response, Response::PartitionLeader { .. })
                     && self.leader.is_some()
                     && self.throttled_until <= now
                 {
@@ -261,20 +261,20 @@ impl Consumer {
             }
             ClientEvent::Opened
             | ClientEvent::Refused
-            | ClientEvent::Answered { .. }
+            | ClientEvent::Responded { .. }
             | ClientEvent::Closed => Vec::new(),
         }
     }
 
-    fn on_answer(&mut self, answer: &Answer) -> Vec<RecordLoss> {
-        match (answer, self.epoch) {
-            (Answer::Fetched(fetched), Some(epoch)) => self.log.add_fetched(epoch, fetched),
-            (Answer::Error(ResponseError::OffsetOutOfRange), _) => {
+    fn on_response(&mut self, response: &Response) -> Vec<RecordLoss> {
+        match (response, self.epoch) {
+            (Response::Fetched(fetched), Some(epoch)) => self.log.add_fetched(epoch, fetched),
+            (Response::Error(ResponseError::OffsetOutOfRange), _) => {
                 self.log.truncate().into_iter().collect()
             }
             // Ignore metadata with an older leader epoch (KIP-320).
             (
-                Answer::PartitionLeader {
+                Response::PartitionLeader {
                     leader: Some(leader),
                     leader_epoch,
                 },
@@ -299,7 +299,7 @@ impl Consumer {
 }
 
 fn has_records(news: &ClientEvent) -> bool {
-    matches!(news, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Fetched(_)))
+    matches!(news, ClientEvent::Responded { response, .. } if matches!(**response, Response::Fetched(_)))
 }
 
 impl ConsumerLoss {

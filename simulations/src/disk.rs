@@ -16,7 +16,7 @@ pub(crate) const SYNC_TIME: (Duration, Duration) =
 /// A way in which the disk of a simulated Tanist node fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskFault {
-    /// Writes get no answer until the fault ends.
+    /// Writes get no response until the fault ends.
     Stalled,
     /// Each sync takes this much longer.
     Slow(Duration),

@@ -51,8 +51,8 @@ pub enum InjectedBug {
     ForgetsPause,
     /// Tanist ignores pause files.
     IgnoresPauseFile,
-    /// The actuator repeats requests that were not answered.
-    ResendsUnanswered,
+    /// The actuator repeats requests that got no response.
+    ResendsWithoutResponse,
     /// The actuator sends requests after the time limit of the step.
     SendsAfterLease,
     /// The actuator does not add a failed broker to the replicas again after it has removed it from
@@ -61,7 +61,7 @@ pub enum InjectedBug {
     /// The actuator cancels no removal that a fast failover has started.
     KeepsRemovals,
     /// The actuator closes the connection when a step ends, although the cancel behind its fast
-    /// failover has no answer yet.
+    /// failover has no response yet.
     ClosesBeforeCancel,
     /// The actuator sends a fast failover through a broker without checking that it reaches the
     /// controller.
@@ -145,7 +145,7 @@ pub enum InjectedBug {
     ConfusesGrayFailures,
     /// A hung broker is isolated without waiting for `isolate.after`.
     IsolatesAtOnce,
-    /// A broker that does not answer Tanist seems to be in no ISR, and to fetch no metadata.
+    /// A broker that does not respond to Tanist seems to be in no ISR, and to fetch no metadata.
     MissesSignsOfLife,
     /// `isolate.command` kills another broker than the hung one.
     IsolatesAnotherBroker,

@@ -155,7 +155,7 @@ impl Kafka {
         self.close_connection(connection_id);
     }
 
-    /// Sends a request, and opens the connection first if necessary. The client gets an answer, a
+    /// Sends a request, and opens the connection first if necessary. The client gets a response, a
     /// refused or closed connection, or nothing.
     pub fn send_request(
         &mut self,
@@ -231,10 +231,10 @@ impl Kafka {
             ModelEvent::SendLateFetch(id) => self.send_late_fetch(id),
             ModelEvent::ConnectArrived(socket) => self.accept_connection(socket),
             ModelEvent::RequestArrived(socket) => self.receive_request(socket),
-            ModelEvent::AnswerReady(socket, answer) => self.finish_request(socket, answer),
+            ModelEvent::ResponseReady(socket, response) => self.finish_request(socket, response),
             ModelEvent::RequestForwarded(forwarded) => self.execute_forwarded(forwarded),
-            ModelEvent::ControllerAnswered(epoch, forwarded, answer) => {
-                self.return_answer(epoch, forwarded, answer)
+            ModelEvent::ControllerResponded(epoch, forwarded, response) => {
+                self.return_response(epoch, forwarded, response)
             }
         }
     }

@@ -1,5 +1,5 @@
 //! Runs the production code for Kafka in a simulated process: continues its tasks, passes their
-//! calls to the simulated cluster, and passes the answers back.
+//! calls to the simulated cluster, and passes the responses back.
 
 #[cfg(test)]
 mod tests;
@@ -18,9 +18,9 @@ use super::executor::Executor;
 use super::injected_bug::InjectedBug;
 use super::kafka::fast_failover::{cancelled_partitions, failover_partitions};
 use super::kafka::protocol::{
-    Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
+    CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, Response,
 };
-use super::network::{Answered, Call, SimulatedNetwork};
+use super::network::{Call, CallResult, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_controller::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_failover::policy::PLAN_VALID_FOR;
@@ -62,7 +62,7 @@ struct OpenConnection {
     id: ConnectionId,
     purpose: Purpose,
     opened_by: CallId,
-    /// `None` after a request without an answer.
+    /// `None` after a request without a response.
     usable: Option<oneshot::Receiver<()>>,
     on_close: Option<oneshot::Sender<()>>,
 }
@@ -74,7 +74,7 @@ struct WaitingCall {
     is_request: bool,
     within: Duration,
     deadline: Timestamp,
-    done: oneshot::Sender<Answered>,
+    done: oneshot::Sender<CallResult>,
 }
 
 impl KafkaRunner {
@@ -179,7 +179,7 @@ impl KafkaRunner {
         excluded: BTreeSet<BrokerId>,
         mut topics: BTreeSet<TopicId>,
     ) {
-        // This bug answers each request for named topics, but it must skip only the check.
+        // This bug responds to each request for named topics, but it must skip only the check.
         if self.bug == InjectedBug::SkipsPreflight {
             topics.clear();
         }
@@ -212,7 +212,7 @@ impl KafkaRunner {
             .extract_if(.., |_, call| now >= call.deadline)
             .collect::<Vec<_>>()
         {
-            // Other calls may still get an answer on this connection.
+            // Other calls may still get a response on this connection.
             if !self
                 .waiting
                 .values()
@@ -224,7 +224,7 @@ impl KafkaRunner {
             }
 
             let cause = if late.is_request {
-                Cause::NoAnswer(late.within)
+                Cause::NoResponse(late.within)
             } else {
                 Cause::ConnectTimedOut
             };
@@ -236,16 +236,16 @@ impl KafkaRunner {
 
     pub(crate) fn on_kafka_event(&mut self, context: &mut ProcessContext<'_>, delivery: Delivery) {
         let call = delivery.call;
-        let answered = match delivery.event {
+        let received = match delivery.event {
             ClientEvent::Opened => (Reply::Done.into(), None),
-            ClientEvent::Answered {
-                answer,
+            ClientEvent::Responded {
+                response,
                 throttle_time,
-            } => match (*answer, self.bug) {
-                (Answer::ApiVersions(_), InjectedBug::TrustsEveryRelease) => {
-                    (Answer::ApiVersions(KafkaRelease::V4_4), throttle_time)
+            } => match (*response, self.bug) {
+                (Response::ApiVersions(_), InjectedBug::TrustsEveryRelease) => {
+                    (Response::ApiVersions(KafkaRelease::V4_4), throttle_time)
                 }
-                (answer, _) => (answer, throttle_time),
+                (response, _) => (response, throttle_time),
             },
             lost @ (ClientEvent::Refused | ClientEvent::Closed) => {
                 let cause = if lost == ClientEvent::Refused {
@@ -265,9 +265,9 @@ impl KafkaRunner {
             }
         };
 
-        // The task may not need the answer any more.
+        // The task may not need the response any more.
         if let Some(waiting) = self.waiting.remove(&call) {
-            let _ = waiting.done.send(Ok(answered));
+            let _ = waiting.done.send(Ok(received));
         }
         self.run(context);
     }
@@ -450,9 +450,9 @@ impl KafkaRunner {
 
     fn fail(&self, call: WaitingCall, cause: Cause) {
         let is_resent =
-            self.bug == InjectedBug::ResendsUnanswered && call.purpose == Purpose::Steps;
+            self.bug == InjectedBug::ResendsWithoutResponse && call.purpose == Purpose::Steps;
         let message = if call.is_request {
-            "a broker did not answer"
+            "a broker did not respond"
         } else {
             "a broker did not accept a connection"
         };
@@ -502,7 +502,7 @@ impl KafkaRunner {
         }
     }
 
-    /// Answers the checks that a bug skips as the plan expects.
+    /// Responds to the checks that a bug skips as the plan expects.
     fn skipped_check(&self, request: &Request) -> Option<Reply> {
         match (self.bug, request) {
             (InjectedBug::SkipsPreflight, Request::Metadata(topics)) if !topics.is_empty() => {

@@ -11,7 +11,7 @@ use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
-use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
+use super::kafka::protocol::{ClusterRequest, Quorum, Response};
 use tanist_kafka_operations::{
     CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings,
 };
@@ -23,8 +23,8 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::kafka::metadata::ClusterMetadata;
 
-/// An answer with its throttle time. A connection that has opened counts as an answer to a ping.
-pub(crate) type Answered = Result<(Answer, Option<Duration>), CallError>;
+/// A response with its throttle time. A connection that has opened counts as a response to a ping.
+pub(crate) type CallResult = Result<(Response, Option<Duration>), CallError>;
 
 /// Connections are named by numbers that are never used again.
 pub(crate) enum Call {
@@ -43,7 +43,7 @@ pub(crate) enum Call {
         connection: u64,
         request: Option<ClusterRequest>,
         within: Duration,
-        done: oneshot::Sender<Answered>,
+        done: oneshot::Sender<CallResult>,
     },
     /// The runner drops the sender when the connection closes.
     AwaitClose(u64, oneshot::Sender<()>),
@@ -101,15 +101,15 @@ impl SimulatedNetwork {
         connection: &SimulatedConnection,
         request: Option<ClusterRequest>,
         within: Duration,
-    ) -> Answered {
-        let (done, answered) = oneshot::channel();
+    ) -> CallResult {
+        let (done, result) = oneshot::channel();
         self.start(Call::Send {
             connection: connection.number,
             request,
             within,
             done,
         });
-        answered.await.unwrap_or_else(|_| {
+        result.await.unwrap_or_else(|_| {
             Err(CallError::not_sent(
                 Cause::Closed,
                 "the connection was closed".to_owned(),
@@ -132,8 +132,8 @@ impl SimulatedNetwork {
                 partitions_max: self.partitions_per_page,
             };
             let page = match self.send(connection, Some(request), within).await?.0 {
-                Answer::Reply(Reply::Metadata(page)) => Arc::unwrap_or_clone(page),
-                Answer::Error(code) => return Err(refusal(code)),
+                Response::Reply(Reply::Metadata(page)) => Arc::unwrap_or_clone(page),
+                Response::Error(code) => return Err(refusal(code)),
                 _ => return Ok(Reply::Done),
             };
 
@@ -156,10 +156,10 @@ impl SimulatedNetwork {
         within: Duration,
     ) -> Result<Pong, CallError> {
         let sent_at = self.now();
-        let (answer, throttled_for) = self
+        let (response, throttled_for) = self
             .send(connection, Some(ClusterRequest::ApiVersions), within)
             .await?;
-        let release = if let Answer::ApiVersions(release) = answer {
+        let release = if let Response::ApiVersions(release) = response {
             release
         } else {
             KafkaRelease(0)
@@ -213,7 +213,7 @@ impl Network for SimulatedNetwork {
         self.send(&connection, None, within).await?;
         match self.ping(&connection, within).await {
             Ok(greeting) => Ok((connection, greeting)),
-            // The broker has accepted the connection and closed it before the first answer.
+            // The broker has accepted the connection and closed it before the first response.
             Err(CallError {
                 cause: Cause::Closed,
                 message,
@@ -264,10 +264,10 @@ impl Network for SimulatedNetwork {
 
         Ok(
             match self.send(connection, Some(request), within).await?.0 {
-                Answer::Error(code) => return Err(refusal(code)),
-                Answer::Reply(reply) => reply,
-                Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
-                Answer::Offsets {
+                Response::Error(code) => return Err(refusal(code)),
+                Response::Reply(reply) => reply,
+                Response::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
+                Response::Offsets {
                     log_end_offsets,
                     mut high_watermarks,
                 } => {
@@ -284,7 +284,7 @@ impl Network for SimulatedNetwork {
                         withheld: [].into(),
                     })
                 }
-                Answer::LogDirs(dirs) => {
+                Response::LogDirs(dirs) => {
                     let dir = LogDirState {
                         path: "/data".to_owned(),
                         offline: false,
@@ -302,7 +302,7 @@ impl Network for SimulatedNetwork {
                         hidden: BTreeMap::new(),
                     })
                 }
-                Answer::Configs {
+                Response::Configs {
                     topic_throttles: effective,
                     other_topic_settings: own,
                     min_isr,
@@ -315,7 +315,7 @@ impl Network for SimulatedNetwork {
                     };
                     Reply::TopicSettings(settings_of(&wanted_topics, all))
                 }
-                Answer::Configs {
+                Response::Configs {
                     broker_throttles: own,
                     ..
                 } => Reply::BrokerSettings(BrokerSettings {

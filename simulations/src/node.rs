@@ -59,7 +59,7 @@ pub(crate) struct Machine {
     pub(crate) run_state: RunState,
     /// Inputs that wait while the process is suspended or busy.
     pub(crate) pending_inputs: VecDeque<ProcessInput>,
-    /// Writes without an answer from a stalled disk. The time is set for writes that ask for a
+    /// Writes without a response from a stalled disk. The time is set for writes that ask for a
     /// sync.
     pub(crate) stalled_writes: Vec<(PersistToken, Option<Timestamp>)>,
     pub(crate) pause_file: PauseFile,

@@ -80,7 +80,7 @@ pub struct StartedConsensus {
     pub handle: ConsensusHandle,
     /// The members at the newest snapshot.
     pub members: Members,
-    /// Requests and answers of other nodes about audit records.
+    /// Requests and responses of other nodes about audit records.
     pub history: mpsc::Receiver<(NodeId, PeerFrame)>,
 }
 
@@ -256,13 +256,13 @@ impl ConsensusHandle {
     }
 
     /// Reads the last record of the checkpoint from the disk. Returns the start of the chain if
-    /// there is no checkpoint, and `None` if the disk does not answer in time.
+    /// there is no checkpoint, and `None` if the disk does not respond in time.
     pub async fn read_checkpoint(&self, within: Duration) -> Option<ChainHead> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.commands
             .send(ConsensusCommand::ReadCheckpoint(reply))
             .ok()?;
-        let checkpoint = tokio::time::timeout(within, answer).await.ok()?.ok()?;
+        let checkpoint = tokio::time::timeout(within, response).await.ok()?.ok()?;
         Some(checkpoint.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head))
     }
 
@@ -276,11 +276,11 @@ impl ConsensusHandle {
         self.command(ConsensusCommand::SendMessage(to, message));
     }
 
-    /// Returns the status of the Raft task, or `None` if it does not answer in time.
+    /// Returns the status of the Raft task, or `None` if it does not respond in time.
     pub async fn status(&self, within: Duration) -> Option<ConsensusStatus> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.commands.send(ConsensusCommand::Status(reply)).ok()?;
-        tokio::time::timeout(within, answer).await.ok()?.ok()
+        tokio::time::timeout(within, response).await.ok()?.ok()
     }
 }
 

@@ -238,8 +238,8 @@ impl LanguageModel {
         answer.into_message().map_err(ModelFailure::from)
     }
 
-    /// Sends a request until the server answers it: with other fields after a refusal, and after a
-    /// pause if the server is busy. Only a success changes the `known` workarounds.
+    /// Sends a request until the server responds to it: with other fields after a refusal, and
+    /// after a pause if the server is busy. Only a success changes the `known` workarounds.
     async fn ask(
         &self,
         request: &Value,

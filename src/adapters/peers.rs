@@ -108,8 +108,8 @@ struct OutgoingLink {
     address: String,
     outbox: Arc<Outbox>,
     task: AbortHandle,
-    /// The incarnation of the node that answers at the address. `None` while the link is down.
-    answered_by: Option<u64>,
+    /// The incarnation of the node that responds at the address. `None` while the link is down.
+    responder: Option<u64>,
 }
 
 /// The connections of one node. Dropping this value closes them.
@@ -211,7 +211,7 @@ impl PeerLinks {
                         address: address.clone(),
                         outbox,
                         task,
-                        answered_by: None,
+                        responder: None,
                     },
                 );
             }
@@ -298,13 +298,13 @@ impl Shared {
 
     /// Refuses a second node with a name that is in use, such as one on a cloned machine.
     ///
-    /// A name belongs to the node that answers at its address in `peers`. The second node would take
-    /// over that node's connection, and the leader would begin to replace a healthy member. A true
-    /// successor waits only until the link to the lost node times out.
+    /// A name belongs to the node that responds at its address in `peers`. The second node would
+    /// take over that node's connection, and the leader would begin to replace a healthy member. A
+    /// true successor waits only until the link to the lost node times out.
     fn refuse_duplicate(&self, hello: &wire::Hello) -> Result<(), Refusal> {
         let node = NodeId(hello.node_id);
         match lock(&self.outgoing).get(&node) {
-            Some(link) if link.answered_by.is_some_and(|id| id != hello.incarnation) => {
+            Some(link) if link.responder.is_some_and(|id| id != hello.incarnation) => {
                 Err(Refusal::new(
                     handshake::Reason::DuplicateNode,
                     format!("{node} runs at {}", link.address),
@@ -314,9 +314,9 @@ impl Shared {
         }
     }
 
-    fn set_answered_by(&self, node: NodeId, incarnation: Option<u64>) {
+    fn set_responder(&self, node: NodeId, incarnation: Option<u64>) {
         if let Some(link) = lock(&self.outgoing).get_mut(&node) {
-            link.answered_by = incarnation;
+            link.responder = incarnation;
         }
     }
 

@@ -140,7 +140,7 @@ impl Export {
                 node,
                 cluster: cluster.clone(),
             },
-            answer_within: AUDIT_QUERY_TIMEOUT,
+            respond_within: AUDIT_QUERY_TIMEOUT,
         };
         let (store, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
 

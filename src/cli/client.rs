@@ -19,14 +19,14 @@ use tanist_model::basics::ids::RequestId;
 use tanist_model::operator::request::{OPERATOR_VERSION, RequestBody};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer than the trio the client waits. The server waits 3 s longer, and its answer
+/// How much longer than the trio the client waits. The server waits 3 s longer, and its response
 /// should arrive first.
 const ANSWER_MARGIN: Duration = Duration::from_secs(8);
 
 /// Sends a request once. To repeat it, use the same `id`: the node then carries it out only once.
 /// Without TLS files, TCP uses plain text, which a node accepts only from its own machine.
 ///
-/// Errors: after [`AskError::Unanswered`], the node may have carried out the request.
+/// Errors: after [`AskError::NoResponse`], the node may have carried out the request.
 pub(super) async fn send(
     address: &ApiAddress,
     tls: Option<&TlsFiles>,
@@ -43,7 +43,7 @@ pub(super) async fn send(
         let was_sent = !error.is_connect();
         let why = anyhow::Error::new(error).root_cause().to_string();
         if was_sent {
-            AskError::Unanswered {
+            AskError::NoResponse {
                 address,
                 why,
                 only_reads: body.only_reads(),
@@ -94,7 +94,7 @@ pub(super) async fn send(
         .map_or_else(|| status.to_string(), tanist_text::render::escape);
     let address = address.clone();
     Err(if status.is_server_error() {
-        AskError::Unanswered {
+        AskError::NoResponse {
             address,
             why,
             only_reads: body.only_reads(),
@@ -156,7 +156,7 @@ pub(super) fn is_unavailable(answer: &Result<OperatorResponse, AskError>) -> boo
         ),
         Err(error) => matches!(
             error,
-            AskError::Unreachable { .. } | AskError::Unanswered { .. }
+            AskError::Unreachable { .. } | AskError::NoResponse { .. }
         ),
     }
 }
@@ -181,7 +181,7 @@ impl Respondent for ApiEndpoint {
         }
     }
 
-    /// Sends a request, and repeats it once if there is no answer or Tanist's leader has just
+    /// Sends a request, and repeats it once if there is no response or Tanist's leader has just
     /// changed.
     async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         // With the same ID, the node carries the request out at most once.
@@ -192,10 +192,10 @@ impl Respondent for ApiEndpoint {
                 OperatorResponse::OutcomeUnknown
                 | OperatorResponse::Refused(RequestRefusal::Unanswered),
             )
-            | Err(AskError::Unanswered { .. }) => {
+            | Err(AskError::NoResponse { .. }) => {
                 match self.send(id, body).await {
                     // The node has stopped, but it may have carried out the first attempt.
-                    Err(AskError::Unreachable { address, why }) => Err(AskError::Unanswered {
+                    Err(AskError::Unreachable { address, why }) => Err(AskError::NoResponse {
                         address,
                         why,
                         only_reads: body.only_reads(),

@@ -110,7 +110,7 @@ async fn resources_safe_to_extend(
         .filter_map(|(kind, is_restricted)| is_restricted.then_some(kind))
         .collect();
     let with_acls = match connection.resources_with_acls(DOCTOR_TIMEOUT).await {
-        Ok(answer) => answer.body,
+        Ok(response) => response.body,
         // The user may not describe the cluster, so an ACL for the cluster comes first.
         Err(WireError::Denied { .. }) => BTreeSet::new(),
         Err(error) => return Err(error),
@@ -267,10 +267,10 @@ fn address_problem(error: &WireError) -> AddressProblem {
     }
 }
 
-/// Returns the broker that answers on this connection, if it is known not to be the expected one.
+/// Returns the broker that responds on this connection, if it is known not to be the expected one.
 ///
-/// No answer names its sender, but a broker describes only its own settings. A refusal alone proves
-/// nothing, because a managed service may refuse the settings of all brokers.
+/// No response names its sender, but a broker describes only its own settings. A refusal alone
+/// proves nothing, because a managed service may refuse the settings of all brokers.
 async fn other_broker(
     connection: &Connection,
     expected: i32,
@@ -278,13 +278,13 @@ async fn other_broker(
 ) -> Option<BrokerId> {
     let names = [KafkaTimeout::BrokerSession.name()];
     let own = [Configured::Broker(expected)];
-    let answer = connection
+    let response = connection
         .settings(&own, &names, DOCTOR_TIMEOUT)
         .await
         .ok()?;
     // A broker logs each wrong ID, so do not ask a healthy one about the others.
     if !matches!(
-        answer.body.refused.as_slice(),
+        response.body.refused.as_slice(),
         [(_, ResponseError::InvalidRequest)]
     ) {
         return None;
@@ -295,11 +295,11 @@ async fn other_broker(
         .iter()
         .map(|node| Configured::Broker(node.id))
         .collect();
-    let answer = connection
+    let response = connection
         .settings(&all, &names, DOCTOR_TIMEOUT)
         .await
         .ok()?;
-    match answer.body.found.as_slice() {
+    match response.body.found.as_slice() {
         [
             Setting {
                 of: Configured::Broker(id),
@@ -315,14 +315,14 @@ async fn other_broker(
 async fn hidden_partitions(
     connections: &BTreeMap<BrokerId, Connection>,
 ) -> Option<HiddenPartitions> {
-    let answers = connections.iter().map(async |(broker, connection)| {
+    let responses = connections.iter().map(async |(broker, connection)| {
         let dirs = connection.log_dirs(DOCTOR_TIMEOUT).await.ok()?;
         let hosted = LogDir::partitions_in(&dirs.body);
         let hidden = connection.hidden_among(hosted, DOCTOR_TIMEOUT).await.ok()?;
         Some((*broker, hidden))
     });
 
-    let hidden: BTreeMap<_, _> = join_all(answers).await.into_iter().flatten().collect();
+    let hidden: BTreeMap<_, _> = join_all(responses).await.into_iter().flatten().collect();
     HiddenPartitions::sum(&hidden)
 }
 
@@ -378,7 +378,7 @@ async fn examine_model(
 }
 
 /// Returns the status with the settings that are in force, if a node for this cluster runs on this
-/// machine and answers.
+/// machine and responds.
 async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Box<StatusView>> {
     let node = ApiEndpoint {
         token: None,

@@ -158,10 +158,10 @@ fn refuse_old_audit_log(settings: &Settings, cluster: &ClusterId) -> anyhow::Res
 /// Fails if a running node refuses this one, for example because it watches another Kafka cluster.
 async fn ask_peers(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
     for peer in settings.other_peers() {
-        let answer = node::refusal_by_peer(settings, cluster, Admission::default(), peer).await;
+        let response = node::refusal_by_peer(settings, cluster, Admission::default(), peer).await;
 
         // The certificates may come later, and the other nodes learn a new name when they restart.
-        if let Ok(Some(refusal)) = answer
+        if let Ok(Some(refusal)) = response
             && !refusal.is_unknown_node()
         {
             return Err(refused(format!("cannot join {}: {refusal}", peer.id)));

@@ -42,7 +42,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Sends the query and writes the answer to `out`.
 ///
-/// Errors: [`AskError`] if there is no answer, or an I/O error if writing fails.
+/// Errors: [`AskError`] if there is no response, or an I/O error if writing fails.
 pub(super) async fn run_query(
     query: Query,
     mut node: ApiEndpoint,
@@ -282,7 +282,7 @@ async fn list_partitions(
 /// Asks until the broker may be restarted or the time is over. Writes what it waits for, but not to
 /// JSON output.
 ///
-/// A node that does not answer may be restarting itself, so this also waits for the node.
+/// A node that does not respond may be restarting itself, so this also waits for the node.
 async fn restart_check(
     node: &mut ApiEndpoint,
     check: RestartCheck,
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unanswered_request_is_repeated_once_with_same_id() {
+    async fn request_without_response_is_repeated_once_with_same_id() {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let received = asked.clone();
         let silent = node(move |request| {
@@ -477,7 +477,7 @@ mod tests {
         let mut session = endpoint(&folder);
         let (answer, ()) = tokio::join!(session.ask(&RequestBody::Resume), death);
         assert!(
-            matches!(answer, Err(AskError::Unanswered { .. })),
+            matches!(answer, Err(AskError::NoResponse { .. })),
             "{answer:?}"
         );
     }

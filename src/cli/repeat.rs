@@ -69,7 +69,7 @@ async fn append(
     }
 }
 
-/// Draws each list over the one before. An error is shown until the node answers again.
+/// Draws each list over the one before. An error is shown until the node responds again.
 async fn redraw(
     node: &mut ApiEndpoint,
     listing: &Listing,

@@ -2,7 +2,7 @@
 //! controller.
 //!
 //! The command never leaves this process. Before it runs, the nodes have recorded that it will.
-//! After a lost answer, the call compares their record with what it has really done, and corrects
+//! After a lost response, the call compares their record with what it has really done, and corrects
 //! the record.
 
 use std::collections::BTreeMap;
@@ -140,11 +140,11 @@ impl Runner<'_> {
         progress: &mut ProgressLines,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<RestartView> {
-        let mut answered_at = Timestamp::now();
+        let mut responded_at = Timestamp::now();
         loop {
             let asked_at = Timestamp::now();
             let answer = self.node.ask(&RequestBody::RestartStatus).await;
-            if is_unavailable(&answer) && elapsed(answered_at) < self.arguments.timeout {
+            if is_unavailable(&answer) && elapsed(responded_at) < self.arguments.timeout {
                 let text =
                     answer.map_or_else(|error| error.to_string(), |answer| one_line(&answer));
                 progress.show_wait(Some(format!("The restart waits for Tanist: {text}")), out)?;
@@ -156,7 +156,7 @@ impl Runner<'_> {
                 OperatorResponse::Restart(view) => *view,
                 other => return Err(error_of(&other)),
             };
-            answered_at = Timestamp::now();
+            responded_at = Timestamp::now();
             progress.show(&view, out)?;
             self.collect_results();
             let restart = &view.restart;
@@ -399,7 +399,7 @@ mod tests {
         assert_eq!(commands, ["ssh kafka-1", "restart 101"]);
     }
 
-    /// The node records that the command runs, but its answer is lost.
+    /// The node records that the command runs, but its response is lost.
     #[tokio::test]
     async fn command_does_not_run_without_a_confirmed_record() {
         let folder = tempfile::tempdir().unwrap();

@@ -195,7 +195,7 @@ async fn prepare_data_directories(nodes: &[Settings]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The files stay if Kafka does not answer, because people may have to add a login to them.
+/// The files stay if Kafka does not respond, because people may have to add a login to them.
 fn local_result(arguments: &SetupArguments, prepared: anyhow::Result<()>) -> String {
     let folder = shell_word(&arguments.folder.to_string_lossy());
     if let Err(error) = prepared {

@@ -146,7 +146,7 @@ pub(super) async fn ask_own_node(
         properties,
     )?);
     let (settings, _folder) = single_node_settings(&named)?;
-    let answered = async {
+    let queried = async {
         let connected = checkup::connect(&KafkaAccess::from_settings(&settings)).await;
         let cluster = ClusterId(
             connected
@@ -195,7 +195,7 @@ pub(super) async fn ask_own_node(
     };
 
     tokio::select! {
-        status = answered => status,
+        status = queried => status,
         () = stopped => anyhow::bail!("stopped before the end"),
     }
 }
@@ -329,7 +329,7 @@ mod tests {
             async |mut peer: tanist_kafka_client::wire::fake_broker::Peer| {
                 let request = peer.request().await.unwrap();
                 // No error, and only the request LeaderAndIsr in the versions 0 to 7.
-                peer.answer(
+                peer.respond(
                     request.correlation,
                     &[0, 0, 2, 0, 4, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0],
                 )

@@ -1,4 +1,4 @@
-//! How the command line names a node, and why it may get no answer.
+//! How the command line names a node, and why it may get no response.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub enum ApiAddress {
 #[error("{0:?} is not a node address: use unix:PATH or HOST:PORT")]
 pub struct ApiAddressError(String);
 
-/// Why a node gave no answer.
+/// Why a node gave no response.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// No connection, so the request was not sent.
@@ -26,16 +26,16 @@ pub enum AskError {
          choose another node with --config FILE or --server ADDRESS"
     )]
     Unreachable { address: ApiAddress, why: String },
-    /// The request was sent, but no answer came. The node may have carried it out.
+    /// The request was sent, but no response came. The node may have carried it out.
     #[error(
-        "the node at {address} did not answer ({why}): {}",
+        "the node at {address} did not respond ({why}): {}",
         if *only_reads {
             "try again, or ask another node"
         } else {
             "it may have carried out the request, so check `tanist status` first"
         }
     )]
-    Unanswered {
+    NoResponse {
         address: ApiAddress,
         why: String,
         only_reads: bool,
@@ -44,7 +44,7 @@ pub enum AskError {
     #[error("the node at {address} rejected the request: {why}")]
     Refused { address: ApiAddress, why: String },
     #[error(
-        "cannot read the answer of the node at {address} ({why}): use the same version of tanist \
+        "cannot read the response of the node at {address} ({why}): use the same version of tanist \
          as the node"
     )]
     Unreadable { address: ApiAddress, why: String },

@@ -86,7 +86,7 @@ Exit status:
   0  success
   1  the answer is no, or a check failed
   2  wrong arguments or settings
-  3  the node did not answer
+  3  the node did not respond
   4  the plan needs approval, or the guard stops it
   5  Tanist has no majority or no leader";
 

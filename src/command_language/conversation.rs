@@ -299,7 +299,7 @@ impl Conversation {
                 // If the time ends meanwhile, the node may still carry out the call.
                 self.sources.push((
                     name.clone(),
-                    "No answer in time. See: tanist change list".to_owned(),
+                    "No response in time. See: tanist change list".to_owned(),
                 ));
                 let text = use_tool(session, &call, Reason::from_sentence(typed)).await;
                 self.sources.pop();

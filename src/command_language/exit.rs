@@ -196,7 +196,7 @@ impl ExitStatus {
                 .then_some(Self::ClosedOutput);
         }
         Some(match cause.downcast_ref::<AskError>()? {
-            AskError::Unreachable { .. } | AskError::Unanswered { .. } => Self::Unreachable,
+            AskError::Unreachable { .. } | AskError::NoResponse { .. } => Self::Unreachable,
             AskError::Refused { .. } | AskError::Unreadable { .. } | AskError::Tls { .. } => {
                 Self::Usage
             }

@@ -26,7 +26,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// One tick catches up with at most this much real time. On a slow machine, the simulation then
 /// runs more slowly. Otherwise, each tick would take longer than the one before, and the nodes
-/// would stop answering.
+/// would stop responding.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 
 /// After somebody has opened the page, the first broker dies, so that they see what Tanist does

@@ -119,7 +119,7 @@ impl SimulatedNodes {
         let options = AuditOptions {
             dir: folder.0.join("audit"),
             identity,
-            answer_within: AUDIT_QUERY_TIMEOUT,
+            respond_within: AUDIT_QUERY_TIMEOUT,
         };
         let (audit, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
         let heads = watch::Sender::default();

@@ -71,7 +71,7 @@ const FAULTS: [FaultText; 4] = [
         name: "disk-stall",
         button: "Disk stall",
         state: "disk hangs",
-        effect: "It answers, but stores nothing. Kafka alone never notices.",
+        effect: "It responds, but stores nothing. Kafka alone never notices.",
     },
 ];
 
@@ -279,8 +279,8 @@ fn title(view: &DemoView) -> Markup {
     html! { title { (headline.trim_end_matches('.')) " | Tanist demo" } }
 }
 
-/// Returns a sentence to append if this fault leaves requests unanswered. The demo measures at the
-/// brokers, so its times are then true only for new clients.
+/// Returns a sentence to append if this fault leaves requests without a response. The demo measures
+/// at the brokers, so its times are then true only for new clients.
 fn running_clients(fault: &str) -> String {
     if !matches!(fault, "hang" | "disk-stall") {
         return String::new();

@@ -39,7 +39,7 @@ const NODE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Any valid name of a topic or group that does not exist. ACLs for a prefix hardly ever match it.
 pub(crate) const UNUSED_NAME: &str = "--no-such-name--";
 
-/// Returns what a running node can do on its cluster, or `None` if Kafka does not answer soon.
+/// Returns what a running node can do on its cluster, or `None` if Kafka does not respond soon.
 /// People wait for it, and need the rest of the answer most if Kafka is in trouble.
 pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) -> Option<Checkup> {
     let checkup = async {
@@ -71,14 +71,14 @@ pub(crate) async fn check(
     let allowed = connection
         .allowed(DOCTOR_TIMEOUT)
         .await
-        .map(|answer| answer.body);
+        .map(|response| response.body);
     let visible = metadata
         .as_ref()
-        .map(|answer| answer.body.topics.len())
+        .map(|response| response.body.topics.len())
         .unwrap_or_default();
 
     let topic_access = match &metadata {
-        Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
+        Ok(response) => check_topics(connection, &cluster, &response.body).await,
         Err(error) => TopicAccess::all(&access_of(error)),
     };
     let changes = |ability| change_access(ability, connection, allowed.as_ref());
@@ -124,7 +124,7 @@ pub(crate) async fn check(
     let session_timeout = session_ms
         .and_then(|ms| ms.parse().ok())
         .map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis);
-    let topics = || metadata.iter().flat_map(|answer| &answer.body.topics);
+    let topics = || metadata.iter().flat_map(|response| &response.body.topics);
     let no_offsets_topic = broker_setting(connection, &cluster, NoOffsetsTopic::SETTING)
         .await
         .and_then(|replicas| {
@@ -149,9 +149,9 @@ pub(crate) async fn check(
         reading_load: metadata
             .as_ref()
             .ok()
-            .map(|answer| read_cost::estimate(cluster_size(&answer.body))),
+            .map(|response| read_cost::estimate(cluster_size(&response.body))),
         partitions_per_broker: metadata
-            .map(|answer| partitions_per_broker(&answer.body))
+            .map(|response| partitions_per_broker(&response.body))
             .unwrap_or_default(),
         lacks_other_replicas,
         no_offsets_topic,
@@ -177,12 +177,12 @@ pub(crate) async fn broker_setting(
         .iter()
         .find(|node| node.endpoint == *connection.peer())?
         .id;
-    let answer = connection
+    let response = connection
         .settings(&[Configured::Broker(broker)], &[name], DOCTOR_TIMEOUT)
         .await
         .ok()?;
 
-    answer
+    response
         .body
         .found
         .into_iter()
@@ -213,7 +213,7 @@ fn partitions_per_broker(metadata: &MetadataView) -> u64 {
 /// Why Tanist cannot work with a cluster. Each message says what to do.
 pub(crate) enum ConnectError {
     Unreachable(String),
-    /// A broker answers, but Tanist can reach no broker at the address that Kafka tells clients.
+    /// A broker responds, but Tanist can reach no broker at the address that Kafka tells clients.
     WrongAddress {
         cluster: ClusterId,
         message: String,
@@ -262,8 +262,8 @@ pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, 
     Err(CommandError::from(error).into())
 }
 
-/// Many web servers do not answer a Kafka request at all, because they wait for the end of a line.
-/// A broker takes an HTTP request for one that is too large, and closes the connection.
+/// Many web servers do not respond to a Kafka request at all, because they wait for the end of a
+/// line. A broker takes an HTTP request for one that is too large, and closes the connection.
 async fn is_web_server(endpoint: &Endpoint) -> bool {
     const HTTP: &[u8; 5] = b"HTTP/";
     let beginning = async {
@@ -274,8 +274,8 @@ async fn is_web_server(endpoint: &Endpoint) -> bool {
         Ok::<_, std::io::Error>(beginning)
     };
 
-    let answer = tokio::time::timeout(WEB_SERVER_TIMEOUT, beginning).await;
-    matches!(answer, Ok(Ok(beginning)) if beginning == *HTTP)
+    let response = tokio::time::timeout(WEB_SERVER_TIMEOUT, beginning).await;
+    matches!(response, Ok(Ok(beginning)) if beginning == *HTTP)
 }
 
 /// Connects to a broker at the address that Kafka itself tells clients. Clients use only these, so
@@ -285,7 +285,7 @@ pub(crate) async fn try_connect(
 ) -> Result<(Connection, ClusterView), ConnectError> {
     let mut most_telling = None;
     for endpoint in &kafka.brokers {
-        let answer = async {
+        let response = async {
             let first = Connection::open(endpoint, &kafka.connect).await?;
             if first.features().uses_zookeeper() {
                 return Ok(None);
@@ -293,7 +293,7 @@ pub(crate) async fn try_connect(
             let cluster = first.cluster(DOCTOR_TIMEOUT).await?.body;
             Ok::<_, WireError>(Some((first, cluster)))
         };
-        match answer.await {
+        match response.await {
             Ok(Some((first, cluster))) => {
                 return connect_as_advertised(kafka, first, cluster).await;
             }
@@ -313,7 +313,7 @@ pub(crate) async fn try_connect(
                 |error| error.to_string(),
             );
             format!(
-                "no broker of kafka.bootstrap.servers answers ({why}): check the addresses and \
+                "no broker of kafka.bootstrap.servers responds ({why}): check the addresses and \
                  the network"
             )
         }
@@ -356,7 +356,7 @@ async fn connect_as_advertised(
     let why = match error {
         WireError::LoginFailed { .. } => return Err(ConnectError::Unreachable(error.to_string())),
         WireError::Unreachable { why, .. } => why.to_string(),
-        _ => "no Kafka broker answers there".to_owned(),
+        _ => "no Kafka broker responds there".to_owned(),
     };
     let more = if others.is_empty() {
         String::new()
@@ -365,7 +365,7 @@ async fn connect_as_advertised(
     };
 
     let message = format!(
-        "{} answers, but tells clients to use {}{more}, which Tanist cannot reach ({why}): \
+        "{} responds, but tells clients to use {}{more}, which Tanist cannot reach ({why}): \
          correct advertised.listeners in the settings of the brokers, or use the port of another \
          listener",
         first.peer(),
@@ -426,19 +426,19 @@ async fn check_topics(
     let Some(topic) = metadata.topics.first() else {
         // A user without rights sees an empty cluster, and so does everybody on a new one.
         let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
-        return TopicAccess::all(&Access::Unanswered(empty));
+        return TopicAccess::all(&Access::NoResponse(empty));
     };
 
-    let answer = connection
+    let response = connection
         .settings(
             &[Configured::Topic(topic.name.clone())],
             &["min.insync.replicas"],
             DOCTOR_TIMEOUT,
         )
         .await;
-    let settings = match &answer {
-        Ok(answer) if answer.body.found.is_empty() => Access::MissingRight,
-        answer => access(answer),
+    let settings = match &response {
+        Ok(response) if response.body.found.is_empty() => Access::MissingRight,
+        response => access(response),
     };
 
     let own = cluster
@@ -459,12 +459,12 @@ async fn check_topics(
                 .end_offsets(&[partition], ReplicaSide::OwnLog, DOCTOR_TIMEOUT)
                 .await,
         ),
-        None => Access::Unanswered("this broker has no replicas".to_owned()),
+        None => Access::NoResponse("this broker has no replicas".to_owned()),
     };
     let allowed = connection
         .allowed_on_topic(&topic.name, DOCTOR_TIMEOUT)
         .await
-        .map(|answer| answer.body);
+        .map(|response| response.body);
 
     let [add_partitions, change_settings, compare_copies] =
         [Operation::Alter, Operation::AlterConfigs, Operation::Read]
@@ -515,9 +515,9 @@ async fn check_moves(kafka: &KafkaAccess, quorum: &Access, rights: Rights) -> Ac
             }
         }
         Access::Allowed => {
-            Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned())
+            Access::NoResponse("only `tanist doctor` tries this in mode observe".to_owned())
         }
-        Access::Unanswered(_) => quorum.clone(),
+        Access::NoResponse(_) => quorum.clone(),
         Access::MissingRight | Access::NotOffered | Access::Refused(_) => {
             Access::Refused("it hides its controllers by refusing DescribeQuorum".to_owned())
         }
@@ -535,13 +535,13 @@ enum HarmlessChange {
 /// Finds out whether Kafka accepts a request from a user who has the right for it.
 async fn try_change(kafka: &KafkaAccess, change: HarmlessChange) -> Access {
     let kafka = kafka.clone().with_rights(Rights::ReadWrite);
-    let mut access = Access::Unanswered("the settings name no address".to_owned());
+    let mut access = Access::NoResponse("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
         access = match send_change(endpoint, &kafka, change).await {
             Ok(access) => access,
             Err(error) => given_right(access_of(&error), &Access::Allowed),
         };
-        if !matches!(access, Access::Unanswered(_)) {
+        if !matches!(access, Access::NoResponse(_)) {
             break;
         }
     }
@@ -563,25 +563,25 @@ async fn send_change(
                 partition,
                 replicas: Some(vec![0]),
             };
-            let answer = connection
+            let response = connection
                 .reassign(
                     &vec![order; count],
                     ReplicationFactorChange::Allowed,
                     DOCTOR_TIMEOUT,
                 )
                 .await?;
-            Ok(unknown_partition_access(&answer.body, count))
+            Ok(unknown_partition_access(&response.body, count))
         }
         HarmlessChange::Election => {
-            let answer = connection
+            let response = connection
                 .elect(ElectionKind::Preferred, &[partition], DOCTOR_TIMEOUT)
                 .await?;
-            Ok(unknown_partition_access(&answer.body, 1))
+            Ok(unknown_partition_access(&response.body, 1))
         }
     }
 }
 
-/// Kafka accepts a request if it answers `count` times that the partition does not exist.
+/// Kafka accepts a request if it reports `count` times that the partition does not exist.
 fn unknown_partition_access(outcomes: &[PartitionOutcome], count: usize) -> Access {
     let expected = Some(ResponseError::UnknownTopicOrPartition);
     match outcomes.iter().find(|outcome| outcome.error != expected) {
@@ -613,8 +613,10 @@ fn given_right(access: Access, right: &Access) -> Access {
     }
 }
 
-fn access<T>(answer: &Result<T, WireError>) -> Access {
-    answer.as_ref().map_or_else(access_of, |_| Access::Allowed)
+fn access<T>(response: &Result<T, WireError>) -> Access {
+    response
+        .as_ref()
+        .map_or_else(access_of, |_| Access::Allowed)
 }
 
 fn access_of(error: &WireError) -> Access {
@@ -624,7 +626,7 @@ fn access_of(error: &WireError) -> Access {
         WireError::Refused { code, message, .. } if !code.is_retriable() => {
             Access::Refused(message.clone().unwrap_or_else(|| code.to_string()))
         }
-        other => Access::Unanswered(other.to_string()),
+        other => Access::NoResponse(other.to_string()),
     }
 }
 
@@ -633,7 +635,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn isr_removal_needs_an_answer_to_both_changes() {
+    fn isr_removal_needs_a_response_to_both_changes() {
         let access = |errors: &[ResponseError]| {
             let partition = TopicPartition::new(UNUSED_NAME, 0);
             let outcome = |error: &ResponseError| PartitionOutcome {

@@ -79,7 +79,7 @@ impl OpenIdConnect {
             .provider
             .get(discover)
             .await
-            .with_context(|| format!("{} does not answer as expected", self.issuer))?;
+            .with_context(|| format!("{} does not respond as expected", self.issuer))?;
 
         let secret = self.secret_file.as_ref().map(|file| {
             let text = std::fs::read_to_string(file)
@@ -149,7 +149,7 @@ impl OpenIdConnect {
             .set_pkce_verifier(PkceCodeVerifier::new(secrets.verifier))
             .request_async(&|request| send(http.clone(), request))
             .await?;
-        let token = tokens.id_token().context("the answer has no ID token")?;
+        let token = tokens.id_token().context("the response has no ID token")?;
         let claims = token.claims(&client.id_token_verifier(), &Nonce::new(secrets.nonce))?;
 
         let name = match self.name {
@@ -196,8 +196,8 @@ async fn send(
     let response = client.execute(request.try_into()?).await?;
     let status = response.status();
     let headers = response.headers().clone();
-    let mut answer = HttpResponse::new(response.bytes().await?.into());
-    *answer.status_mut() = status;
-    *answer.headers_mut() = headers;
-    Ok(answer)
+    let mut converted = HttpResponse::new(response.bytes().await?.into());
+    *converted.status_mut() = status;
+    *converted.headers_mut() = headers;
+    Ok(converted)
 }

@@ -253,7 +253,7 @@ pub(crate) fn principal(settings: &ListenerSecurity) -> String {
 
 const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the cluster ID of the first broker that answers.
+/// Returns the cluster ID of the first broker that responds.
 ///
 /// Errors: the last broker's error.
 pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> anyhow::Result<ClusterId> {

@@ -64,7 +64,7 @@ pub(super) fn audit_options(dir: &Path, node: u64) -> AuditOptions {
     AuditOptions {
         dir: dir.to_owned(),
         identity,
-        answer_within: Duration::from_secs(60),
+        respond_within: Duration::from_secs(60),
     }
 }
 

@@ -43,7 +43,7 @@ const CONNECTIONS_MAX: usize = 256;
 /// A browser needs up to six, but many people may share a proxy.
 const CONNECTIONS_PER_MACHINE_MAX: usize = 128;
 
-/// A connection is closed if its client accepts nothing of an answer for this long.
+/// A connection is closed if its client accepts nothing of a response for this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The next request, with its body, must arrive within this time.
@@ -68,7 +68,7 @@ pub enum MonitoringPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PageUnavailable(pub String);
 
-/// A server that has bound its address but does not answer yet.
+/// A server that has bound its address but does not respond yet.
 pub struct HttpServer {
     listener: TcpListener,
     tls: Option<Acceptors>,
@@ -79,7 +79,7 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Opens the port and starts the server's thread. Requests get no answers yet.
+    /// Opens the port and starts the server's thread. Requests get no responses yet.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         Ok(Self {
             listener: TcpListener::bind(address).await?,
@@ -110,7 +110,7 @@ impl HttpServer {
         self.listener.local_addr()
     }
 
-    /// Answers requests until the future is dropped. `pages` are the routes of the web page.
+    /// Responds to requests until the future is dropped. `pages` are the routes of the web page.
     pub async fn serve<H, A>(self, answer: H, pages: Router)
     where
         H: Fn(MonitoringPage) -> A + Clone + Send + Sync + 'static,
@@ -206,7 +206,7 @@ fn respond(content_type: &'static str, page: Result<Bytes, PageUnavailable>) -> 
 trait Stream: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
 
-/// Answers the requests of one connection until it is closed.
+/// Responds to the requests of one connection until it is closed.
 async fn serve_connection(
     stream: TcpStream,
     address: SocketAddr,
@@ -250,7 +250,7 @@ async fn serve_connection(
     let _ = http.serve_connection(TokioIo::new(stream), answer).await;
 }
 
-/// Reads the whole body of a request before anybody uses it. Returns an answer if it is too large
+/// Reads the whole body of a request before anybody uses it. Returns a response if it is too large
 /// or too slow.
 pub(super) async fn with_whole_body(
     request: Request<Body>,
@@ -300,15 +300,15 @@ mod tests {
         address
     }
 
-    /// Returns the whole answer.
+    /// Returns the whole response.
     async fn fetch(address: SocketAddr, path: &str, header: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{header}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     }
 
     #[tokio::test]
@@ -338,16 +338,16 @@ mod tests {
                 "Metrics(OpenMetrics)",
             ),
         ] {
-            let answer = fetch(address, path, header).await;
+            let response = fetch(address, path, header).await;
             assert!(
-                answer.starts_with(&format!("HTTP/1.1 {status}\r\n")),
-                "{answer}"
+                response.starts_with(&format!("HTTP/1.1 {status}\r\n")),
+                "{response}"
             );
             assert!(
-                answer.contains(&format!("content-type: {content_type}\r\n")),
-                "{answer}"
+                response.contains(&format!("content-type: {content_type}\r\n")),
+                "{response}"
             );
-            assert!(answer.ends_with(&format!("\r\n\r\n{body}")), "{answer}");
+            assert!(response.ends_with(&format!("\r\n\r\n{body}")), "{response}");
         }
 
         assert!(fetch(address, "/", "").await.starts_with("HTTP/1.1 404"));
@@ -376,10 +376,10 @@ mod tests {
         let address = start().await;
         let _slow =
             begin_requests(address, CONNECTIONS_MAX + 2 * CONNECTIONS_PER_MACHINE_MAX).await;
-        let answer = tokio::time::timeout(Duration::from_secs(5), fetch(address, "/livez", ""))
+        let response = tokio::time::timeout(Duration::from_secs(5), fetch(address, "/livez", ""))
             .await
             .unwrap();
-        assert!(answer.ends_with("Live"), "{answer}");
+        assert!(response.ends_with("Live"), "{response}");
     }
 
     #[tokio::test]

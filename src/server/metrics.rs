@@ -69,7 +69,7 @@ pub struct Metrics {
     pub dropped_log_lines: u64,
     /// By the name of the request in Kafka's protocol.
     pub kafka_requests: BTreeMap<String, u64>,
-    pub kafka_answer_bytes: BTreeMap<String, u64>,
+    pub kafka_response_bytes: BTreeMap<String, u64>,
     /// The last record in this node's audit log. `None` until that is open.
     pub stored_record: Option<RecordIndex>,
     /// The number of reviews with each outcome. Empty without a language model.
@@ -142,8 +142,8 @@ fn write_kafka_traffic(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::
     )?;
     page.counter(
         "tanist_kafka_answer_bytes",
-        "Size of the answers that this node has read from brokers",
-        metrics.kafka_answer_bytes.iter().map(by_api),
+        "Size of the responses that this node has read from brokers",
+        metrics.kafka_response_bytes.iter().map(by_api),
     )
 }
 
@@ -452,7 +452,7 @@ fn write_tanist(
         .map(|reaches| (NO_LABELS, u32::from(reaches)));
     page.gauge(
         "tanist_controller_reachable",
-        "Whether the active controller answers requests that brokers forward",
+        "Whether the active controller responds to requests that brokers forward",
         reaches_controller,
     )?;
     page.gauge(
@@ -461,7 +461,7 @@ fn write_tanist(
         cluster.controllers_behind.map(|behind| (NO_LABELS, behind)),
     )?;
 
-    let answers =
+    let responds =
         |heard_ago: Option<Duration>| heard_ago.is_some_and(|ago| ago <= NODE_SILENCE_MAX);
     page.number(
         "tanist_quorum_nodes",
@@ -469,7 +469,7 @@ fn write_tanist(
         status
             .nodes
             .iter()
-            .filter(|node| answers(node.heard_ago))
+            .filter(|node| responds(node.heard_ago))
             .count(),
     )?;
 

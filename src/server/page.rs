@@ -196,7 +196,7 @@ async fn export_csv(
 }
 
 /// Keeps an open page up to date: after each pause, sends the parts that have changed. `read`
-/// returns all parts, or `None` if the node does not answer.
+/// returns all parts, or `None` if the node does not respond.
 pub(crate) fn updates<R, A>(free: Arc<Semaphore>, pause: Duration, read: R) -> Response
 where
     R: Fn() -> A + Send + 'static,
@@ -215,7 +215,7 @@ where
         |(read, mut ticks, sent, permit): (R, Interval, Vec<String>, _)| async move {
             let now = loop {
                 ticks.tick().await;
-                // Until the node answers again, the script says how old the page is.
+                // Until the node responds again, the script says how old the page is.
                 if let Some(parts) = read().await {
                     break parts;
                 }

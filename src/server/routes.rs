@@ -27,7 +27,7 @@ const BODY_BYTES_MAX: usize = 4 * 1024;
 pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
 const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// How often Tanist checks who may still read an answer without an end.
+/// How often Tanist checks who may still read a response without an end.
 const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the routes of a node. `answer` is for the command line, which must not get the answers
@@ -126,7 +126,7 @@ async fn identify(
     }
 }
 
-/// Ends an answer without an end, such as new audit records, when the visitor's rights have
+/// Ends a response without an end, such as new audit records, when the visitor's rights have
 /// changed.
 fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
     if body.size_hint().exact().is_some() {

@@ -1,7 +1,7 @@
 //! The Unix socket for commands on the node's own machine. The kernel reports which user has
 //! connected, so only people who share a Unix user need a token.
 //!
-//! It shares no thread and no limit with the HTTP port, so it answers even if strangers flood the
+//! It shares no thread and no limit with the HTTP port, so it responds even if strangers flood the
 //! port.
 
 use std::io::{self, ErrorKind};
@@ -42,7 +42,7 @@ pub enum SocketError {
     Create(PathBuf, #[source] io::Error),
 }
 
-/// A socket that is bound but does not answer yet. A node binds it first, to fail early if another
+/// A socket that is bound but does not respond yet. A node binds it first, to fail early if another
 /// node uses it.
 pub struct SocketServer {
     listener: UnixListener,
@@ -76,7 +76,7 @@ impl SocketServer {
         create().map_err(|error| SocketError::Create(path.to_owned(), error))
     }
 
-    /// Answers requests until `stop` completes, then waits for the answers in progress.
+    /// Responds to requests until `stop` completes, then waits for the responses in progress.
     pub async fn serve(
         self,
         answer: Answer,
@@ -186,7 +186,7 @@ pub(crate) mod tests {
     use tanist_model::answer::response::OperatorResponse;
     use tanist_model::operator::request::OperatorRequest;
 
-    /// Answers at the socket `s` in `folder` until the test ends.
+    /// Responds at the socket `s` in `folder` until the test ends.
     pub(crate) async fn serve_in<Response: Future<Output = OperatorResponse> + Send + 'static>(
         folder: &Path,
         answer: impl Fn(OperatorRequest) -> Response + Send + Sync + 'static,

@@ -76,13 +76,13 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
     ]);
     let request = reqwest::Client::new().post(format!("{}/api/v2/alerts", alertmanager.url));
 
-    let answer = request
+    let response = request
         .header("Content-Type", "application/json")
         .body(alerts.to_string())
         .send()
         .await
         .unwrap();
-    assert!(answer.status().is_success(), "{answer:?}");
+    assert!(response.status().is_success(), "{response:?}");
     for _ in 0..300 {
         if !muted(&alertmanager).await.is_empty() {
             break;

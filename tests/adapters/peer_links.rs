@@ -383,9 +383,9 @@ async fn invalid_data_does_not_disturb_other_connections() {
         let mut stranger = TcpStream::connect(b.links.address()).await.unwrap();
         stranger.write_all(bytes).await.unwrap();
         stranger.shutdown().await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let closed =
-            tokio::time::timeout(Duration::from_secs(5), stranger.read_to_end(&mut answer)).await;
+            tokio::time::timeout(Duration::from_secs(5), stranger.read_to_end(&mut response)).await;
         assert!(closed.is_ok(), "the node must close the connection");
     }
 
@@ -424,7 +424,7 @@ async fn connection_to_silent_node_times_out() {
     let at_a = free_address();
     let address = at_b.local_addr().unwrap();
     let mut a = Node::start(options(A, at_a, &[(B, address)], certificate(A))).await;
-    // The other end accepts the connection and never answers.
+    // The other end accepts the connection and never responds.
     let (_silent, _) = at_b.accept().await.unwrap();
     let down = a
         .until(|event| matches!(event, LinkEvent::Down { node: B, .. }))

@@ -33,15 +33,15 @@ pub(crate) async fn create_acls(node: SocketAddr, acls: Vec<AclCreation>) {
     const VERSION: i16 = 3;
     let mut stream = TcpStream::connect(node).await.unwrap();
     let request = CreateAclsRequest::default().with_creations(acls);
-    let mut answer = exchange(&mut stream, ApiKey::CreateAcls, VERSION, &request).await;
-    let answer = CreateAclsResponse::decode(&mut answer, VERSION).unwrap();
+    let mut response = exchange(&mut stream, ApiKey::CreateAcls, VERSION, &request).await;
+    let response = CreateAclsResponse::decode(&mut response, VERSION).unwrap();
     assert!(
-        answer.results.iter().all(|result| result.error_code == 0),
-        "{answer:?}"
+        response.results.iter().all(|result| result.error_code == 0),
+        "{response:?}"
     );
 }
 
-/// Sends a request with the flexible encoding. Returns the body of the answer.
+/// Sends a request with the flexible encoding. Returns the body of the response.
 pub(crate) async fn exchange(
     stream: &mut TcpStream,
     api: ApiKey,
@@ -61,10 +61,10 @@ pub(crate) async fn exchange(
         .await
         .unwrap();
 
-    let mut answer = vec![0; usize::try_from(stream.read_i32().await.unwrap()).unwrap()];
-    stream.read_exact(&mut answer).await.unwrap();
+    let mut response = vec![0; usize::try_from(stream.read_i32().await.unwrap()).unwrap()];
+    stream.read_exact(&mut response).await.unwrap();
     // Skip the response header: the correlation ID and an empty list of tags.
-    let mut answer = Bytes::from(answer);
-    answer.advance(5);
-    answer
+    let mut response = Bytes::from(response);
+    response.advance(5);
+    response
 }

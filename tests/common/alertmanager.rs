@@ -43,10 +43,10 @@ impl Alertmanager {
 
     /// Returns the JSON at a path below `/api/v2`.
     pub(crate) async fn get(&self, path: &str) -> serde_json::Value {
-        let answer = reqwest::get(format!("{}/api/v2/{path}", self.url))
+        let response = reqwest::get(format!("{}/api/v2/{path}", self.url))
             .await
             .unwrap();
-        serde_json::from_slice(&answer.bytes().await.unwrap()).unwrap()
+        serde_json::from_slice(&response.bytes().await.unwrap()).unwrap()
     }
 }
 

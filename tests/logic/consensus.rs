@@ -5,13 +5,13 @@
 //! A failure prints its seed. `CONSENSUS_SEED=n cargo test --test logic
 //! invariants_hold_for_the_seed_from_the_environment` repeats it.
 
-mod answers;
 mod checks;
 mod disk;
 mod faults;
 mod hostile;
 mod random;
 mod rejoin;
+mod responses;
 mod single_peer;
 mod world;
 

@@ -590,7 +590,7 @@ fn metadata_of_broker(metadata: &ClusterMetadata, ahead: i32) -> ClusterMetadata
 }
 
 /// The connection events of node 1: closed and refused twice if it sees the broker as unreachable,
-/// otherwise an answer.
+/// otherwise a response.
 fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -> Vec<Fact> {
     let listener = || Listener("CLIENTS".into());
     let event_fact = |event| Fact::Connection {
@@ -599,7 +599,7 @@ fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -
         event,
     };
     let observation = snapshot.reports[&NodeId(1)].report.brokers.get(&broker);
-    let answered = PingOutcome::Answered {
+    let responded = PingOutcome::Responded {
         rtt: std::time::Duration::from_millis(1),
     };
 
@@ -609,7 +609,7 @@ fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -
             broker,
             listener: listener(),
             sent_at,
-            outcome: answered,
+            outcome: responded,
         },
     ];
 

@@ -28,7 +28,7 @@ const SECOND_FAULTS: [(&str, &[FindingKind]); 4] = [
 const MOMENTS: [&str; 4] = [
     // The broker is not back yet.
     "SECOND b1\nheal FIRST b1",
-    // The broker answers, but is not healthy yet.
+    // The broker responds, but is not healthy yet.
     "heal FIRST b1\nrun 7s\nSECOND b1",
     // It is healthy, and its failback waits.
     "heal FIRST b1\nrun 25s\nSECOND b1",

@@ -39,7 +39,7 @@ STOPS_PROCESS = {"kill {}", "terminate {}", "hang {}"}
 # With one of these faults, a broker neither leads nor copies.
 STOPS_BROKER = STOPS_PROCESS | {"controller-cut {}", "controller-freeze {}", "disk-freeze {}", "disk-stall {}", "disk-fail {}"}
 # Pings show these faults, so Tanist needs no offsets to see their outages.
-STOPS_ANSWERS = STOPS_PROCESS | {"client-cut {}", "client-freeze {}"}
+STOPS_RESPONSES = STOPS_PROCESS | {"client-cut {}", "client-freeze {}"}
 
 PARTITIONS = 6
 PLAYED_FOR_S = 90
@@ -162,7 +162,7 @@ def merged(spans, gap_ms=0):
 
 def wrong_account(summary, cell):
     true, recorded = summary["true_outages_ms"], merged(summary["recorded_outages_ms"])
-    pings_show = [fault.kind in STOPS_ANSWERS for fault in cell.faults]
+    pings_show = [fault.kind in STOPS_RESPONSES for fault in cell.faults]
     # All waits of the worst partition together. No single wait is longer.
     longest_wait_ms = summary["with_tanist"]["without_acks_all"]["longest_ms"]
 

@@ -22,7 +22,7 @@ def run(*command):
 def wait_for(what, is_reached):
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     while time.monotonic() < deadline:
-        # A node that is starting does not answer yet.
+        # A node that is starting does not respond yet.
         with contextlib.suppress(subprocess.CalledProcessError):
             if is_reached():
                 return

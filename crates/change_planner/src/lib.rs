@@ -73,11 +73,11 @@ pub struct PlannedWork {
     pub demoted: BTreeSet<BrokerId>,
     /// They get none either, because they have failed (`BrokerRecord::may_lead`).
     pub recovering: BTreeSet<BrokerId>,
-    /// They answer slowly, so a demotion chooses them last.
+    /// They respond slowly, so a demotion chooses them last.
     pub slow: BTreeSet<BrokerId>,
     /// They are down and may never return. Tanist advises to drain them.
     pub dead: BTreeSet<BrokerId>,
-    /// They answer, although Kafka has fenced them. No recovery discards their copies.
+    /// They respond, although Kafka has fenced them. No recovery discards their copies.
     pub fenced_but_running: BTreeSet<BrokerId>,
     /// What a promotion restores.
     pub orders_before_demotion: ReplicaOrders,

@@ -35,7 +35,7 @@ enum CopyState {
 
 /// Returns what a running change does next. `steps_done` counts the steps that Kafka has accepted.
 ///
-/// The metadata must be newer than Kafka's last answer. Otherwise a step is sent again, which
+/// The metadata must be newer than Kafka's last response. Otherwise a step is sent again, which
 /// changes nothing. If somebody has cancelled a reassignment, it begins again. Partitions that
 /// somebody else has moved stay where they are.
 pub fn next_step(
@@ -75,7 +75,7 @@ pub fn next_step(
                 let partitions = metadata.partitions_of(*topic).count();
                 let is_unchanged = u32::try_from(partitions) == Ok(*existing);
 
-                // Brokers show the partitions a moment after Kafka's answer. If the change ended
+                // Brokers show the partitions a moment after Kafka's response. If the change ended
                 // earlier, the next one for this topic would leave them out.
                 if is_accepted && is_unchanged {
                     return NextStep::Copying {

@@ -123,7 +123,7 @@ pub fn basis_holds(
     ] = plan.steps.as_slice()
     {
         let partitions = metadata.partitions_of(*topic).count();
-        // Kafka may have carried out a request whose answer was lost. A new plan for "six more"
+        // Kafka may have carried out a request whose response was lost. A new plan for "six more"
         // would add them twice.
         if plan.partition_total() == Some((*topic, partitions)) {
             return true;

@@ -13,7 +13,7 @@ use tanist_model::change::recovery::{
     RecoveryScope, SurvivingCopy, Unrecovered,
 };
 use tanist_model::change::refusal::ChangeRefusal;
-use tanist_model::failover::observation::CopyAnswer;
+use tanist_model::failover::observation::CopyResponse;
 use tanist_model::kafka::metadata::{BrokerState, NamedPartitions, Partition};
 use tanist_observe::readings::Readings;
 
@@ -175,10 +175,10 @@ impl Planner<'_> {
 
         let registration = self.cluster.metadata.brokers.get(&broker);
         let why = match registration.map(|known| known.state) {
-            Some(BrokerState::Active) => match self.current_answer(id, partition, broker) {
-                Some(CopyAnswer::Described(copy)) => return Ok(Replica::Known(copy)),
-                Some(CopyAnswer::NoAnswer) => MissingCopy::NoAnswer,
-                Some(CopyAnswer::Denied) => return Err(RecoveryObstacle::EpochsDenied),
+            Some(BrokerState::Active) => match self.current_response(id, partition, broker) {
+                Some(CopyResponse::Described(copy)) => return Ok(Replica::Known(copy)),
+                Some(CopyResponse::NoResponse) => MissingCopy::NoResponse,
+                Some(CopyResponse::Denied) => return Err(RecoveryObstacle::EpochsDenied),
                 None => return Err(RecoveryObstacle::NotReadYet(broker)),
             },
             Some(BrokerState::Fenced | BrokerState::ShuttingDown) => MissingCopy::Down,
@@ -190,19 +190,19 @@ impl Planner<'_> {
 
     /// Returns what a broker has told since it last started, and since the partition lost its
     /// leader.
-    fn current_answer(
+    fn current_response(
         &self,
         id: &PartitionId,
         partition: &Partition,
         broker: BrokerId,
-    ) -> Option<&CopyAnswer> {
+    ) -> Option<&CopyResponse> {
         let readings = self.cluster.readings;
         let reading = readings.copies.get(&broker)?;
-        let (epoch, answer) = reading.copies.get(id)?;
+        let (epoch, response) = reading.copies.get(id)?;
 
         let unfenced_at = readings.unfenced_at.get(&broker);
         let is_since_start = unfenced_at.is_none_or(|at| reading.sent_at >= *at);
-        (is_since_start && *epoch == partition.leader_epoch).then_some(answer)
+        (is_since_start && *epoch == partition.leader_epoch).then_some(response)
     }
 
     fn is_being_added(&self, id: &PartitionId, broker: BrokerId) -> bool {
@@ -291,7 +291,7 @@ pub fn recovery_stop(
     for recovery in unconfirmed.flat_map(ChangeStep::recoveries) {
         match recovery.progress(metadata) {
             RecoveryProgress::Done => {}
-            RecoveryProgress::AwaitsElection => has_changed |= has_new_answer(recovery, readings),
+            RecoveryProgress::AwaitsElection => has_changed |= has_new_response(recovery, readings),
             RecoveryProgress::Changed => has_changed = true,
             RecoveryProgress::OtherLeader(leader) => {
                 let PartitionId { topic, number } = recovery.partition;
@@ -314,9 +314,9 @@ pub fn recovery_stop(
 }
 
 /// Returns whether a replica that was silent when the plan was made has described its copy since.
-fn has_new_answer(recovery: &PartitionRecovery, readings: &Readings) -> bool {
+fn has_new_response(recovery: &PartitionRecovery, readings: &Readings) -> bool {
     recovery
-        .missing_because(MissingCopy::NoAnswer)
+        .missing_because(MissingCopy::NoResponse)
         .filter_map(|broker| {
             readings
                 .copies
@@ -324,5 +324,7 @@ fn has_new_answer(recovery: &PartitionRecovery, readings: &Readings) -> bool {
                 .copies
                 .get(&recovery.partition)
         })
-        .any(|(epoch, answer)| *epoch == recovery.leader_epoch && *answer != CopyAnswer::NoAnswer)
+        .any(|(epoch, response)| {
+            *epoch == recovery.leader_epoch && *response != CopyResponse::NoResponse
+        })
 }

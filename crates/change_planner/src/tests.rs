@@ -1217,7 +1217,7 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
     assert_eq!(
         next(&cluster, 1),
         NextStep::Copying { partitions_left: 3 },
-        "the answer was lost"
+        "the response was lost"
     );
 
     // A failover has changed the order, somebody has cancelled the copy, and a tool has moved

@@ -57,7 +57,7 @@ pub enum Rejected {
     },
     #[error("the message asks this node to take over leadership, but its sender is not the leader")]
     NotFromLeader,
-    #[error("the answer comes from a node that is not a member")]
+    #[error("the response comes from a node that is not a member")]
     NotAMember,
     #[error("too many inputs are waiting for the disk")]
     Overloaded,

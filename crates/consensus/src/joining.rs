@@ -17,7 +17,7 @@ use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 /// A learner that misses more heartbeats gets no vote. A dead second voter would stop the trio.
 const MISSED_HEARTBEATS_MAX: usize = 4;
 
-/// The newest request to join that a node has sent, or its answer to one.
+/// The newest request to join that a node has sent, or its response to one.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Contact {
     raft_id: NodeId,
@@ -107,7 +107,7 @@ impl Peer {
         }
     }
 
-    /// Handles a request to join, or the answer to one.
+    /// Handles a request to join, or the response to one.
     pub(super) fn handle_joining(&mut self, from: NodeId, message: &RaftPeerMessage) {
         let raft_id = NodeId(message.from);
         if name_of(raft_id) != from || !self.other_names().contains(&from) {

@@ -231,7 +231,7 @@ impl Peer {
     fn enqueue(&mut self, input: Input) {
         if let Some(newest) = heartbeat_from(&input) {
             // Keep only the newest heartbeat of each node. While a disk stalls for minutes,
-            // hundreds would queue up and then all be answered at once.
+            // hundreds would queue up and then all get a response at once.
             self.inbox
                 .retain(|queued| heartbeat_from(queued) != Some(newest));
         }
@@ -241,7 +241,7 @@ impl Peer {
             return;
         }
 
-        // Raft tolerates lost messages and ticks, but a proposal must always get an answer.
+        // Raft tolerates lost messages and ticks, but a proposal must always get a response.
         match input {
             Input::Propose(RaftProposal { token, .. }) | Input::ChangeMembers { token, .. } => {
                 self.outputs.push(Output::Dropped {
@@ -288,7 +288,7 @@ impl Peer {
             }
             Input::ChangeMembers { token, change } => {
                 let appended = self.append_member_change(change);
-                self.answer_proposal(token, appended);
+                self.respond_to_proposal(token, appended);
             }
             Input::TransferLeadership { to } => {
                 // On a follower, raft-rs would forward the request to the leader.
@@ -366,7 +366,7 @@ impl Peer {
 
     fn propose(&mut self, RaftProposal { token, bytes }: RaftProposal) {
         let appended = self.append_record(&bytes);
-        self.answer_proposal(token, appended);
+        self.respond_to_proposal(token, appended);
     }
 
     fn append_record(&mut self, bytes: &[u8]) -> Result<(), DropReason> {
@@ -415,7 +415,7 @@ impl Peer {
 
     /// Reports that the proposal with this token is the last entry of the log now, or why it was
     /// dropped.
-    fn answer_proposal(&mut self, token: u64, appended: Result<(), DropReason>) {
+    fn respond_to_proposal(&mut self, token: u64, appended: Result<(), DropReason>) {
         if let Err(why) = appended {
             return self.outputs.push(Output::Dropped { token, why });
         }
@@ -466,7 +466,7 @@ impl Peer {
     }
 }
 
-/// Returns the sender and kind if the input is a heartbeat or the answer to one.
+/// Returns the sender and kind if the input is a heartbeat or the response to one.
 fn heartbeat_from(input: &Input) -> Option<(NodeId, MessageKind)> {
     let Input::Message { from, message } = input else {
         return None;

@@ -29,7 +29,7 @@ pub struct PeerOptions {
     pub election_ticks: usize,
     pub heartbeat_ticks: usize,
     pub message_bytes_max: u64,
-    /// Largest number of unanswered append messages to one follower.
+    /// Largest number of in-flight append messages to one follower.
     pub appends_in_flight_max: usize,
     /// Proposals are dropped while more than this is uncommitted.
     pub uncommitted_bytes_max: u64,

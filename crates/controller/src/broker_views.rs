@@ -27,7 +27,7 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
         .collect()
 }
 
-/// Returns the brokers that answer, although Kafka has fenced or unregistered them.
+/// Returns the brokers that respond, although Kafka has fenced or unregistered them.
 pub(super) fn fenced_but_running(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
     observed_brokers(snapshot)
         .into_iter()
@@ -76,7 +76,7 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
         outage.is_some_and(|outage| matches!(outage.phase, Phase::Recovering | Phase::OnTrial(_)));
     let lags = broker.state == BrokerState::Active && broker.is_lagging();
 
-    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
+    // It responds and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
     // off from the controllers, Kafka would have fenced it by now.
     let lasts = outage
         .map(|outage| snapshot.taken_at.since(outage.failed_at))

@@ -136,7 +136,7 @@ impl StepContext<'_> {
             Some(known) => self
                 .observations
                 .fresh_log_end_offsets
-                .answers(&known.metadata),
+                .responses(&known.metadata),
             None => Default::default(),
         };
         let inputs = SnapshotInputs {

@@ -228,7 +228,7 @@ impl Controller {
         }
 
         // The skipped records may have ended a request and opened an equal one.
-        self.observations.node_records.drop_all_answers();
+        self.observations.node_records.drop_all_responses();
         // They may also contain reviews.
         self.observations.unreviewed.plans.clear();
 
@@ -399,10 +399,10 @@ impl Controller {
         let update = self.observations.tracker.note(observation);
         let change = self.apply_tracker_update(update);
 
-        if let Fact::LateAnswer(request) = &observation.fact {
+        if let Fact::LateResponse(request) = &observation.fact {
             self.observations
                 .node_records
-                .note_late_answer(request.clone(), &self.state);
+                .note_late_response(request.clone(), &self.state);
         }
 
         let leader_change = self.lead(now, |leader, context| match &observation.fact {
@@ -416,7 +416,7 @@ impl Controller {
             }
             Fact::Quorum(_) | Fact::Sample(_) => Changed::RunningPlan,
             Fact::LeaderEpochEnds(reading) => leader.receive_epoch_ends(reading),
-            Fact::LateAnswer(_) => Changed::Decision,
+            Fact::LateResponse(_) => Changed::Decision,
             // The other nodes' votes may have waited for this metadata.
             Fact::ClusterMetadata(_) if leader.awaits_metadata() => Changed::Decision,
             _ => Changed::Nothing,
@@ -511,9 +511,9 @@ impl Controller {
         self.observations.unreviewed.note(&record);
         self.observations
             .node_records
-            .drop_recorded_answers(&self.state);
+            .drop_recorded_responses(&self.state);
         if let Body::RequestEnded { request, .. } = &record.body {
-            self.observations.node_records.drop_answer(request);
+            self.observations.node_records.drop_response(request);
         }
         if matches!(record.body, Body::AuditLogRebuilt { node } if node == self.options.me) {
             self.observations.history_rebuilt = false;

@@ -34,7 +34,7 @@ pub use tanist_kafka_operations::ReadBackResult;
 pub use tanist_model::audit::record::PauseFile;
 pub use tanist_model::basics::node_role::NodeRole;
 
-/// Kafka's policies for topics can answer with any text.
+/// Kafka's policies for topics can respond with any text.
 const KAFKA_MESSAGE_CHARS_MAX: usize = 500;
 
 /// An event for the controller.
@@ -142,7 +142,7 @@ pub(super) enum Changed {
 pub struct PeerReport {
     /// Its view of the brokers.
     pub report: Report,
-    /// How long ago Kafka's active controller answered on the path that changes take.
+    /// How long ago Kafka's active controller responded on the path that changes take.
     #[serde(default, with = "OptionalMillis", rename = "controller_ok_ago_ms")]
     pub controller_ok_ago: Option<Duration>,
     /// Whether Kafka refuses its changes.
@@ -174,9 +174,10 @@ pub struct Unrecorded {
     pub version: Option<NodeVersion>,
     pub settings: Option<NodeSettings>,
     pub refusals: Option<RefusalBatch>,
-    /// Its fast failovers that Kafka has answered after their step had ended.
+    /// Its fast failovers that Kafka has responded after their step had ended.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub late_answers: BTreeSet<OpenRequest>,
+    #[serde(rename = "late_answers")]
+    pub late_responses: BTreeSet<OpenRequest>,
 }
 
 /// The condition of a node's audit log. No decision about Kafka depends on it.
@@ -206,7 +207,7 @@ pub enum PeerMessage {
         ticket: u64,
         request: Box<OperatorRequest>,
     },
-    /// The leader's answer to the request with this ticket.
+    /// The leader's response to the request with this ticket.
     Answer {
         ticket: u64,
         answer: Box<OperatorResponse>,
@@ -249,7 +250,7 @@ impl StepResult {
             Err(ApplyError::Refused(refusal, _)) => StepStatus::Refused(*refusal),
             Err(ApplyError::Unreachable(_)) => StepStatus::NotSent(NotSentReason::Unreachable),
             Err(ApplyError::MayBeAlive(_)) => StepStatus::NotSent(NotSentReason::BrokerMayBeAlive),
-            Err(ApplyError::Unanswered(_)) => StepStatus::Unanswered,
+            Err(ApplyError::NoResponse(_)) => StepStatus::NoResponse,
             Err(ApplyError::Expired) => StepStatus::NotSent(NotSentReason::Expired),
             Err(ApplyError::Deposed(_)) => StepStatus::NotSent(NotSentReason::TermChanged),
         };

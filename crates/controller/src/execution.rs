@@ -43,9 +43,9 @@ pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 /// When the leader stops reading the result back. Kafka's own failover would have ended by then.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for a change that lacks an answer: to its step, or of the second broker that should
+/// The same for a change that lacks a response: to its step, or of the second broker that should
 /// show the result. The change continues from what the metadata shows.
-const CHANGE_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const CHANGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy
 /// machine with thousands of partitions, they take more than 5 s. Another plan would then be based
@@ -69,7 +69,7 @@ pub(super) struct PlanExecution {
     pub(super) plan: Plan,
     /// The term in which the intent was committed.
     term: Term,
-    /// The failed brokers, if the plan answers findings.
+    /// The failed brokers, if the plan handles findings.
     pub(super) failed: BTreeSet<BrokerId>,
     pub(super) began_at: Timestamp,
     /// No step is sent after this time.
@@ -213,7 +213,7 @@ impl PlanExecution {
             // plan. The next plan takes them up, unless the failure is gray: without its busy
             // partitions, it shows no signs.
             ExecutionPhase::HeadStart(_)
-                if self.delays_a_failover && self.answers_only_failures() =>
+                if self.delays_a_failover && self.handles_only_failures() =>
             {
                 let number = self.next_step()?.number;
                 let status = StepStatus::NotSent(NotSentReason::PreconditionFailed);
@@ -221,8 +221,8 @@ impl PlanExecution {
             }
             // The time limit of the intent has passed by now, so the next step needs one of its own
             // (decision 2). The steps before are not read back, because the brokers are busy. Kafka
-            // has answered them, and the next step changes other partitions. The read-back at the
-            // end covers them all.
+            // has responded to them, and the next step changes other partitions. The read-back at
+            // the end covers them all.
             ExecutionPhase::HeadStart(until) if now >= until => Some(self.extend()),
             // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It
             // does not change Kafka's metadata, so it can go on beside the failover of another
@@ -230,7 +230,7 @@ impl PlanExecution {
             ExecutionPhase::AwaitingStep(_)
                 if self.plan.isolated_broker().is_some() && self.delays_a_failover =>
             {
-                self.finish_step(self.next_step()?.number, StepStatus::Unanswered);
+                self.finish_step(self.next_step()?.number, StepStatus::NoResponse);
                 Some(self.finish(None))
             }
             ExecutionPhase::AwaitingStep(_)
@@ -242,7 +242,7 @@ impl PlanExecution {
     }
 
     /// Returns whether each broker that the plan replaces is unreachable, and was not shut down.
-    fn answers_only_failures(&self) -> bool {
+    fn handles_only_failures(&self) -> bool {
         self.plan
             .failed_brokers()
             .all(|(_, kind)| kind.is_failure())
@@ -283,9 +283,9 @@ impl PlanExecution {
             | StepStatus::Refused(StepRefusal::Stale) => self
                 .timeline
                 .retain(|entry| entry.stage != FailoverStage::Sent(number)),
-            StepStatus::Unanswered => {}
+            StepStatus::NoResponse => {}
             StepStatus::Done { .. } | StepStatus::Refused(_) | StepStatus::NotConfirmed => {
-                self.mark(context.now.at, FailoverStage::Answered(number));
+                self.mark(context.now.at, FailoverStage::Responded(number));
             }
         }
 
@@ -307,7 +307,7 @@ impl PlanExecution {
             // again could undo a change that somebody has made meanwhile (decision 5), and the next
             // step may depend on it. So send nothing else before the read-back shows the step. If
             // it never does, the outcome is unknown.
-            StepStatus::Unanswered => {
+            StepStatus::NoResponse => {
                 self.finish_step(number, result.status);
                 self.verify(context)
             }
@@ -339,7 +339,7 @@ impl PlanExecution {
             return None;
         }
 
-        // Each broker answers from its own copy of the metadata, which may be behind. A missing
+        // Each broker responds from its own copy of the metadata, which may be behind. A missing
         // effect therefore does not prove that a step has failed, and the leader reads again until
         // a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a new
         // plan would be based on the same old metadata. But no other plan can run meanwhile
@@ -357,16 +357,16 @@ impl PlanExecution {
             && shows_old_state
             && !self.delays_a_failover
             && !self.has_lost_a_leader(context);
-        let lacks_an_answer = !is_confirmed || (shows_result && !result.is_complete());
+        let lacks_a_response = !is_confirmed || (shows_result && !result.is_complete());
 
         let timeout = if is_late {
             LATE_METADATA_TIMEOUT
-        } else if lacks_an_answer && self.must_give_way() {
-            // The answer may have been lost with the failed broker. The step is not sent again, and
-            // each step of the failover reads its partitions anew.
+        } else if lacks_a_response && self.must_give_way() {
+            // The response may have been lost with the failed broker. The step is not sent again,
+            // and each step of the failover reads its partitions anew.
             Duration::ZERO
-        } else if lacks_an_answer && matches!(self.plan.origin, Origin::Change { .. }) {
-            CHANGE_ANSWER_TIMEOUT
+        } else if lacks_a_response && matches!(self.plan.origin, Origin::Change { .. }) {
+            CHANGE_RESPONSE_TIMEOUT
         } else {
             VERIFY_TIMEOUT
         };
@@ -448,15 +448,19 @@ impl PlanExecution {
         }
 
         // The plan was made before its commit. Since then, an operator may have paused Tanist, or
-        // the failed broker may have answered again. So the guard checks the step against a new
+        // the failed broker may have responded again. So the guard checks the step against a new
         // snapshot (invariant 3). The metadata in that snapshot can be as old as
         // `metadata_age_max`, and may show a replica that has left the ISR. That is acceptable
         // because the actuator reads the partitions again before it moves their leaders (invariant
         // 7).
         let mut snapshot = context.assemble();
         if let Some(read) = &self.gap_read {
-            let unanswered = read.unanswered(context);
-            snapshot.unknown_gaps = snapshot.unknown_gaps.iter().chain(unanswered).collect();
+            let without_response = read.without_response(context);
+            snapshot.unknown_gaps = snapshot
+                .unknown_gaps
+                .iter()
+                .chain(without_response)
+                .collect();
         }
         let mut objections = recheck(step, &self.plan, &snapshot, &context.options.policy);
         if self.meets_new_throttle(step, &snapshot) {
@@ -644,7 +648,7 @@ impl PlanExecution {
         Some(self.continue_or_finish())
     }
 
-    /// Ends the plan once its loss is counted. A new leader that does not answer soon, or a
+    /// Ends the plan once its loss is counted. A new leader that does not respond soon, or a
     /// failover that waits, leaves the count incomplete.
     fn count_loss(
         &mut self,
@@ -888,7 +892,7 @@ impl PlanExecution {
     }
 
     /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no
-    /// broker answered.
+    /// broker responded.
     fn missing_effects(&self, metadata_views: &[ClusterMetadata]) -> Option<MissingEffects> {
         let mut sent = Vec::new();
         for outcome in self.unverified() {
@@ -910,7 +914,7 @@ impl PlanExecution {
         }
     }
 
-    /// Corrects the result of a step that Kafka answered with success, but whose effects are
+    /// Corrects the result of a step to which Kafka responded with success, but whose effects are
     /// missing.
     fn retract(&mut self, step: u16, missing: &PartitionSet, why: StepRefusal) {
         for outcome in &mut self.step_outcomes {
@@ -930,12 +934,12 @@ impl PlanExecution {
         }
     }
 
-    /// Notes that all sent steps had their effects, also the unanswered ones.
+    /// Notes that all sent steps had their effects, also those without a response.
     fn mark_verified(&mut self) {
         self.steps_verified = self.step_outcomes.len();
 
         for outcome in &mut self.step_outcomes {
-            if outcome.status != StepStatus::Unanswered {
+            if outcome.status != StepStatus::NoResponse {
                 continue;
             }
 
@@ -966,7 +970,7 @@ fn time_limit(now: Timestamp, valid_for: Duration, commit_time: Duration) -> Tim
 }
 
 fn may_have_changed_kafka(status: &StepStatus) -> bool {
-    matches!(status, StepStatus::Done { .. } | StepStatus::Unanswered)
+    matches!(status, StepStatus::Done { .. } | StepStatus::NoResponse)
 }
 
 fn has_succeeded(outcome: &StepOutcome) -> bool {

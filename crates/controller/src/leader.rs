@@ -16,7 +16,7 @@ use super::execution::verification::reconciled_outcome;
 use super::failover::decision::{DecisionContext, TransientFindings, waits_for_running_plan};
 use super::failover::failback::fail_back;
 use super::failover::memory::IncidentMemories;
-use super::failover::open_requests::{OpenRequests, add_answers};
+use super::failover::open_requests::{OpenRequests, add_responses};
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::request_due_reviews;
 use super::failover::trial::record_transitions;
@@ -388,9 +388,9 @@ impl Leader {
         let Body::Outcome(mut outcome) = body else {
             return self.records.write(IncidentRef::Open(id), body);
         };
-        add_answers(
+        add_responses(
             &mut outcome,
-            context.observations.node_records.late_answers(),
+            context.observations.node_records.late_responses(),
         );
 
         let status = outcome.status;
@@ -484,7 +484,7 @@ impl Leader {
         let operation = context.next_operation();
         self.reconciling.insert(operation, digest);
 
-        // A failed broker may never answer, and there may be only one other.
+        // A failed broker may never respond, and there may be only one other.
         let now = context.now.at;
         let excluded = context.observations.tracker.unhealthy_brokers(now);
         context.effects.push(Effect::ReadBack {
@@ -505,14 +505,14 @@ impl Leader {
         };
 
         // A broker that is cut off from the controllers shows old metadata, so the leader repeats
-        // the read-back until two brokers answer (decision 5), if two are healthy. But no metadata
+        // the read-back until two brokers respond (decision 5), if two are healthy. But no metadata
         // shows a request that a broker still holds. So the outcome lists a fast failover as an
         // open request, and `open_requests.rs` watches its partitions.
         if !result.is_complete() {
             return self.reconcile(context, digest);
         }
-        let answers = result.metadata_views.iter().cloned().map(Arc::new);
-        let Some(metadata) = ClusterMetadata::merge_answers(answers) else {
+        let responses = result.metadata_views.iter().cloned().map(Arc::new);
+        let Some(metadata) = ClusterMetadata::merge_responses(responses) else {
             return self.reconcile(context, digest);
         };
         let mut outcome = reconciled_outcome(&intent.plan, digest, &metadata);
@@ -642,7 +642,7 @@ impl Leader {
             return; // The next plan needs the new setting.
         }
 
-        // No other plan may take the turn of the failover that waits. The last answer starts the
+        // No other plan may take the turn of the failover that waits. The last response starts the
         // next round, and each tick checks the deadline.
         let fresh_log_end_offsets = &mut context.observations.fresh_log_end_offsets;
         if fresh_log_end_offsets.awaits_log_end_offsets(
@@ -855,7 +855,7 @@ impl Leader {
     ///
     /// Each report starts a round, and each round plans again while a failure lasts. With thousands
     /// of partitions or a slow machine, the reports come faster than that. Without a pause, the
-    /// leader would read nothing else, not even Kafka's answer to the running plan.
+    /// leader would read nothing else, not even Kafka's response to the running plan.
     pub(super) fn pause_after_planning(&mut self, now: Timestamp) {
         if let Some(began_at) = self.planning_began_at.take()
             && now.since(began_at) >= PLANNING_PAUSE_MIN

@@ -17,11 +17,12 @@ use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 /// The time does not count while all nodes are unhealthy, as they are while most brokers are down.
 /// When a broker returns, one node notices it first, and seems fitter for a moment. A transfer
 /// would then come at the worst time: that broker may now pass on a failover that it has held, and
-/// the next leader is slower to cancel it and never gets its answer.
+/// the next leader is slower to cancel it and never gets its response.
 const UNHEALTHY_LEADER_GRACE: Duration = Duration::from_secs(6);
 
-/// How long the leader waits for its own answer when brokers forward requests again: two readings.
-/// Another node often gets the first answer, and a transfer would delay the failover that waits.
+/// How long the leader waits for its own response when brokers forward requests again: two
+/// readings. Another node often gets the first response, and a transfer would delay the failover
+/// that waits.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// When the leader tries again if no node took over.

@@ -55,25 +55,25 @@ impl NodeRecords {
         }
     }
 
-    pub(super) fn late_answers(&self) -> &BTreeSet<OpenRequest> {
-        &self.reported.late_answers
+    pub(super) fn late_responses(&self) -> &BTreeSet<OpenRequest> {
+        &self.reported.late_responses
     }
 
-    /// Only the sender of a request gets its answer, and it may no longer lead by then.
-    pub(super) fn note_late_answer(&mut self, request: OpenRequest, state: &State) {
-        self.reported.late_answers.insert(request);
-        self.drop_recorded_answers(state);
+    /// Only the sender of a request gets its response, and it may no longer lead by then.
+    pub(super) fn note_late_response(&mut self, request: OpenRequest, state: &State) {
+        self.reported.late_responses.insert(request);
+        self.drop_recorded_responses(state);
     }
 
-    /// Drops the answers to requests that are no longer open. Call it after each record: the next
-    /// failover can have an equal request, which an old answer must not end.
-    pub(super) fn drop_recorded_answers(&mut self, state: &State) {
+    /// Drops the responses to requests that are no longer open. Call it after each record: the next
+    /// failover can have an equal request, which an old response must not end.
+    pub(super) fn drop_recorded_responses(&mut self, state: &State) {
         // The state lists a request only after the outcome of its plan.
         if !state.intents.is_empty() {
             return;
         }
 
-        self.reported.late_answers.retain(|request| {
+        self.reported.late_responses.retain(|request| {
             state
                 .brokers
                 .values()
@@ -81,13 +81,13 @@ impl NodeRecords {
         });
     }
 
-    /// Drops the answer to a request whose end is recorded, also while the next plan runs.
-    pub(super) fn drop_answer(&mut self, request: &OpenRequest) {
-        self.reported.late_answers.remove(request);
+    /// Drops the response to a request whose end is recorded, also while the next plan runs.
+    pub(super) fn drop_response(&mut self, request: &OpenRequest) {
+        self.reported.late_responses.remove(request);
     }
 
-    pub(super) fn drop_all_answers(&mut self) {
-        self.reported.late_answers.clear();
+    pub(super) fn drop_all_responses(&mut self) {
+        self.reported.late_responses.clear();
     }
 
     pub(super) fn has_refusals(&self) -> bool {

@@ -60,7 +60,7 @@ pub(super) struct Observations {
     /// Such a node commits by itself, while the other two may be a trio of their own that it cannot
     /// reach. Any other trio needs two of the three nodes for an intent, so only one can act.
     pub(super) votes_alone: bool,
-    /// When each node last answered as a member of another trio. Only alerts depend on this.
+    /// When each node last responded as a member of another trio. Only alerts depend on this.
     pub(super) in_other_trio: BTreeMap<NodeId, Timestamp>,
     /// When a second node with this name was last refused. Only alerts depend on this.
     pub(super) duplicates: BTreeMap<NodeId, Timestamp>,
@@ -158,12 +158,12 @@ impl Observations {
         }
     }
 
-    /// Returns whether any node has got Kafka's answer to this request.
+    /// Returns whether any node has got Kafka's response to this request.
     ///
     /// Only reports with this node's last record, `head`, count. A node that lacks records may mean
     /// an equal request of an earlier failover.
-    pub(super) fn is_answered(&self, request: &OpenRequest, head: ChainHead) -> bool {
-        if self.node_records.late_answers().contains(request) {
+    pub(super) fn has_response(&self, request: &OpenRequest, head: ChainHead) -> bool {
+        if self.node_records.late_responses().contains(request) {
             return true;
         }
 
@@ -171,7 +171,7 @@ impl Observations {
             .values()
             .filter(|(_, report)| report.head == head)
             .filter_map(|(_, report)| report.unrecorded.as_ref())
-            .any(|unrecorded| unrecorded.late_answers.contains(request))
+            .any(|unrecorded| unrecorded.late_responses.contains(request))
     }
 
     fn audit_report(&self, node: NodeId, now: Timestamp) -> Option<&AuditReport> {
@@ -250,7 +250,7 @@ impl Observations {
     ///
     /// Reports do not go through Raft (decision 1), and their age counts from their arrival,
     /// because the nodes do not compare clocks (invariant 12). A report that was delayed therefore
-    /// looks newer than it is, and may accuse a broker that answers again. One such report cannot
+    /// looks newer than it is, and may accuse a broker that responds again. One such report cannot
     /// start a failover, which needs the votes of two nodes. If a node falls silent, its last
     /// report stops counting as a vote after `report_age_max`.
     pub(super) fn receive_report(

@@ -29,8 +29,8 @@ pub(super) const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 pub enum RequestSender {
     /// The ticket identifies the operator's connection.
     Operator { ticket: u64 },
-    /// Tanist requests lost replicas itself. It needs no answer, because it sees the result in its
-    /// state.
+    /// Tanist requests lost replicas itself. It needs no response, because it sees the result in
+    /// its state.
     Tanist,
     /// Tanist repeats the request of this change, whose plan was out of date or has missed its goal.
     OutdatedChange(ChangeId),

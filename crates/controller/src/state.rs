@@ -62,7 +62,7 @@ pub use parts::{
 };
 
 /// How many operator requests are remembered to recognise a repeated one. A request is repeated
-/// within seconds, if its answer was lost.
+/// within seconds, if its response was lost.
 const REQUESTS_MAX: usize = 1024;
 
 /// How many withdrawn plans are remembered, to tell an operator who approves one what replaced it.
@@ -723,7 +723,7 @@ impl State {
         self.forget_settled_failures();
     }
 
-    /// Returns the plan that waits for an approval and answers an incident. It can be the plan for
+    /// Returns the plan that waits for an approval and handles an incident. It can be the plan for
     /// a whole rack.
     pub(super) fn pending_plan_for(
         &self,

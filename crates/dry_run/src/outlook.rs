@@ -50,7 +50,7 @@ impl OutageFactors {
             [without_tanist; 2]
         };
 
-        // New leaders do not free a producer that waits for an answer of a broker that hangs.
+        // New leaders do not free a producer that waits for a response from a broker that hangs.
         let freed_after = self.isolate_after.map_or(CLIENT_TIMEOUT, |after| {
             CLIENT_TIMEOUT.min(after + RECONNECT_TIME)
         });

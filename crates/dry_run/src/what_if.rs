@@ -723,7 +723,7 @@ fn is_held(decision: &ForecastDecision) -> bool {
 fn application_wait(view: &WhatIfView) -> Option<ApplicationWait> {
     let outage = view.outage?;
 
-    // Producers only wait for answers of a broker that leads.
+    // Producers only wait for responses from a broker that leads.
     let [kafka_alone, with_tanist] = if view.leaders_lost() > 0 {
         [outage.connected_without_tanist(), outage.connected]
     } else {

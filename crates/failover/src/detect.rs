@@ -43,18 +43,18 @@ struct BrokerEvidence {
     /// Whether a majority has seen it fail before Kafka fenced it.
     failed_while_active: bool,
     is_just_unfenced: bool,
-    /// What a majority sees although the broker answers, and for how long.
+    /// What a majority sees although the broker responds, and for how long.
     gray_failure: Option<(FindingKind, Duration)>,
 }
 
 /// A broker that has fetched this many metadata records in time has run for some seconds.
 const RUNNING_RECORDS_MIN: u32 = 6;
 
-/// A broker that answered this long after a failure had worked again. Shortly after a failure, some
-/// nodes may still get answers.
+/// A broker that responded this long after a failure had worked again. Shortly after a failure,
+/// some nodes may still get responses.
 const WORKED_AGAIN_MIN: Duration = Duration::from_secs(3);
 
-/// How many records a broker that still answers must lag behind. Kafka writes at least two a
+/// How many records a broker that still responds must lag behind. Kafka writes at least two a
 /// second.
 const LAG_RECORDS_MIN: u64 = 4;
 
@@ -200,10 +200,10 @@ fn is_client_listener_unreachable(evidence: &BrokerEvidence) -> bool {
         && !(evidence.was_fenced_or_lagging() && evidence.catch_up.caught_up_records < 2)
 }
 
-/// The broker answers, but does not follow the metadata log.
+/// The broker responds, but does not follow the metadata log.
 fn is_metadata_lagging(evidence: &BrokerEvidence) -> bool {
     // Kafka fences such a broker after its session timeout. A broker that is starting does not
-    // answer yet.
+    // respond yet.
     let registered = matches!(
         evidence.broker_state,
         BrokerState::Active | BrokerState::Fenced | BrokerState::Unknown
@@ -328,10 +328,10 @@ pub fn led_alone(
 
 /// Returns `true` if the broker of an outage fails for a new reason.
 ///
-/// Either it has answered in between, or its process has started or ended while the nodes could not
-/// reach it. A new failure gets new attempts (decision 6), and Tanist may take the broker out of
-/// the ISRs again (decision 3). If the old failure counted as new, these limits would never stop
-/// Tanist. So an answer counts only if its request was sent more than `WORKED_AGAIN_MIN` after the
+/// Either it has responded in between, or its process has started or ended while the nodes could
+/// not reach it. A new failure gets new attempts (decision 6), and Tanist may take the broker out
+/// of the ISRs again (decision 3). If the old failure counted as new, these limits would never stop
+/// Tanist. So a response counts only if its request was sent more than `WORKED_AGAIN_MIN` after the
 /// failure.
 fn has_failed_again(
     broker: BrokerId,
@@ -351,7 +351,7 @@ fn has_failed_again(
         return outage.has_had_plan() && is_new && evidence.shows(kind);
     }
 
-    // A broker whose disk hangs soon stops answering, too. That is the same failure, unless
+    // A broker whose disk hangs soon stops responding, too. That is the same failure, unless
     // partitions wait for it again.
     if outage.cause.is_gray() {
         let is_needed = evidence.load.partitions_led > 0 || evidence.load.shared_isrs > 0;
@@ -361,9 +361,9 @@ fn has_failed_again(
         return false;
     }
 
-    let last_answer = votes::last_success_sent_ago(broker, snapshot, policy);
-    let has_answered =
-        last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < failed_ago);
+    let last_response = votes::last_success_sent_ago(broker, snapshot, policy);
+    let has_responded =
+        last_response.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < failed_ago);
 
     let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(evidence);
     let has_changed = match outage.cause {
@@ -376,7 +376,7 @@ fn has_failed_again(
         _ => false,
     };
 
-    (has_answered || has_changed) && evidence.votes.confirmed_unreachable()
+    (has_responded || has_changed) && evidence.votes.confirmed_unreachable()
 }
 
 /// Returns what is wrong with the broker of an outage now. The outage itself keeps the name of

@@ -74,7 +74,7 @@ pub struct GuardedPlan {
     pub ruling: GuardRuling,
 }
 
-/// Decides about all brokers: detection finds their problems, the planner answers each finding,
+/// Decides about all brokers: detection finds their problems, the planner handles each finding,
 /// and [`guard`] checks each plan.
 ///
 /// Returns one entry for each finding, with its plan or the reason why there is none. The list is
@@ -82,7 +82,7 @@ pub struct GuardedPlan {
 /// approval, so check [`PlanningResult::ruling`] before running it.
 ///
 /// Brokers that have failed together can share one plan. That plan comes after the other findings
-/// that it answers ([`Inaction::InPlanFor`]), so that their incidents are open when it is recorded.
+/// that it handles ([`Inaction::InPlanFor`]), so that their incidents are open when it is recorded.
 ///
 /// This function sends and records nothing. The same snapshot and policy always give the same
 /// result, so a recorded decision can be replayed (invariant 1).
@@ -227,14 +227,14 @@ fn remedy_for(
     }
 
     // An outage keeps its finding until the broker is healthy, so the finding may describe a
-    // broker that answers again. A plan would then take a recovering broker out of the ISRs. So
+    // broker that responds again. A plan would then take a recovering broker out of the ISRs. So
     // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
     // broker and no node contradicts (decision 4), or while a majority sees its gray failure.
     if !health.of(finding.broker).fails_as(finding.kind) {
         let votes = count_votes(finding.broker, snapshot, policy);
         let inaction = match abstention_objection(finding, snapshot, policy) {
             Some(objection) => Inaction::Held(vec![objection]),
-            // The votes have ended, but not because the broker answers again.
+            // The votes have ended, but not because the broker responds again.
             None if votes.unavailable >= votes.needed => {
                 Inaction::NothingToDo(FindingKind::Unknown)
             }

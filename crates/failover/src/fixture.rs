@@ -348,9 +348,9 @@ impl SnapshotBuilder {
                 observation.long_pauses = count.parse().unwrap()
             }),
             ["gap", range, broker, records, "lag", lag] => self.gap(range, broker, records, lag),
-            [node, "slow-answers", broker, delay] => {
+            [node, "slow-responses", broker, delay] => {
                 self.observation(node, broker, |observation| {
-                    observation.slow_answers = Some(span(delay))
+                    observation.slow_responses = Some(span(delay))
                 })
             }
             [node, "cannot-connect", broker] => self.observation(node, broker, |observation| {
@@ -384,8 +384,8 @@ impl SnapshotBuilder {
                 Some(())
             }
             ["missing", "metadata"] => {
-                let no_answer = MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer);
-                self.snapshot.missing.insert(no_answer).then_some(())
+                let no_response = MissingData::Probe(ProbeKind::Quorum, ProbeError::NoResponse);
+                self.snapshot.missing.insert(no_response).then_some(())
             }
             ["reassigning", range] => {
                 self.snapshot
@@ -449,7 +449,7 @@ impl SnapshotBuilder {
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
             ["incident", broker, id, kind, acted] => {
                 let outage = BrokerOutage {
-                    phase: if ["acted", "unanswered"].contains(&acted) {
+                    phase: if ["acted", "no_response"].contains(&acted) {
                         Phase::Evacuated
                     } else {
                         Phase::Confirmed
@@ -457,7 +457,7 @@ impl SnapshotBuilder {
                     removed_from_isr: (0..if acted == "idle" { 0 } else { 6 })
                         .map(partition)
                         .collect(),
-                    has_unanswered_failover: acted == "unanswered",
+                    has_failover_without_response: acted == "no_response",
                     ..BrokerOutage::new(id.parse::<IncidentId>().ok()?, kind_named(kind)?, now)
                 };
 
@@ -765,7 +765,7 @@ fn healthy_observation() -> BrokerObservation {
         client_traffic: ClientTraffic::Unknown,
         new_connection_error: None,
         long_pauses: 0,
-        slow_answers: None,
+        slow_responses: None,
         is_too_slow_for_plans: false,
         is_catching_up: false,
         failed_while_active: false,

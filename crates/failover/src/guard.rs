@@ -42,14 +42,14 @@ type Objections = BTreeSet<Objection>;
 
 /// Checks a whole plan before it is committed.
 ///
-/// `finding` is the finding that the plan answers, and `None` for other plans, such as a failback.
+/// `finding` is the finding that the plan handles, and `None` for other plans, such as a failback.
 /// The guard does not trust it, and counts the votes in `snapshot` again. It checks that:
 ///
 /// - Tanist can act: it is not paused, reaches the controller, has fresh metadata and runs no
 ///   other plan,
 /// - the reason for a failover or failback still holds, and not too many brokers are unreachable,
 /// - no person has rejected such a plan for the broker,
-/// - no unanswered request could conflict with the plan,
+/// - no request without a response could conflict with the plan,
 /// - no partition gets a new leader while a member of its ISR cannot copy,
 /// - the new leaders do not lack too many records,
 /// - each step matches the metadata, elects only replicas that may lead, and stays within the
@@ -483,7 +483,7 @@ fn check_partitions_are_read(step: &Step, snapshot: &Snapshot, objections: &mut 
 
 /// Objects to metadata from a single broker, unless no other broker could be asked.
 ///
-/// A broker that is cut off from the controllers still answers, but with old leaders and ISRs. The
+/// A broker that is cut off from the controllers still responds, but with old leaders and ISRs. The
 /// age of the reading does not show this, so Tanist reads from two brokers (decision 12). If only
 /// one broker is reachable, waiting for a second would hold every plan.
 fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
@@ -509,7 +509,7 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
 /// unregistered by then, that broker loses all of them.
 ///
 /// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5).
-/// Elections and cancels that answer a failure do not wait.
+/// Elections and cancels that respond to a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     for record in context.snapshot.constraints.brokers.values() {
         for request in &record.open_requests {

@@ -428,7 +428,7 @@ impl<'a> PlanBuilder<'a> {
     /// Kafka does not check whether the broker has recovered, and an unregistered broker must be
     /// restarted. Its partitions can also fall below `min.insync.replicas` (invariant 8). So this
     /// plan needs an approval in every mode, and the actuator first checks that the broker still
-    /// does not answer.
+    /// does not respond.
     fn unregister(&self) -> Plan {
         let broker = self.broker();
         let preconditions = vec![Precondition::StillUnreachable(broker)];

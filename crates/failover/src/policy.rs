@@ -159,13 +159,13 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct DetectPolicy {
-        /// A broker counts as failed if it keeps its connections open but does not answer for this
+        /// A broker counts as failed if it keeps its connections open but does not respond for this
         /// long. If it has paused for longer within the last day, Tanist waits for up to twice this
         /// time. A broker that refuses connections counts as failed at once. Increase it if Tanist
         /// moves leadership away from brokers that only pause.
         #[serde(with = "Millis", rename = "timeout_ms")]
         timeout: Duration, default secs(3), within secs(1)..=secs(60);
-        /// How long a broker must answer after an outage before it counts as healthy.
+        /// How long a broker must respond after an outage before it counts as healthy.
         #[serde(with = "Millis", rename = "healthy_after_ms")]
         healthy_after: Duration, default secs(10), within ms(500)..=secs(600);
     }
@@ -190,7 +190,7 @@ settings! {
         /// traffic. Increase it if failovers overload single brokers.
         #[serde(skip_serializing_if = "equals::<LOAD_WEIGHT>")]
         load_weight: u32, default LOAD_WEIGHT, within 0..=100;
-        /// How much it counts that a node misses the answers of a broker. Increase it if new
+        /// How much it counts that a node misses the responses of a broker. Increase it if new
         /// leaders often fail too.
         #[serde(skip_serializing_if = "equals::<HEALTH_WEIGHT>")]
         health_weight: u32, default HEALTH_WEIGHT, within 0..=100;

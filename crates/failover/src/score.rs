@@ -39,7 +39,7 @@ pub struct LeaderScorer<'a> {
     leaders_by_rack: BTreeMap<Rack, u64>,
     even_share: EvenShare,
     is_metadata_stale: bool,
-    /// Whether the failed brokers answer, so that their stuck partitions are freshly read.
+    /// Whether the failed brokers respond, so that their stuck partitions are freshly read.
     remedies_stuck_partitions: bool,
 }
 
@@ -585,7 +585,7 @@ fn broker_candidate(
     let ineligible = ineligible_broker(broker, failed, snapshot, policy);
     let is_only_recovering = ineligible == Some(Ineligible::Unreachable)
         && promotion != Promotion::LastResort
-        && votes::count_votes(broker, snapshot, policy).answers_majority()
+        && votes::count_votes(broker, snapshot, policy).responds_to_majority()
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
     // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
@@ -669,7 +669,7 @@ pub fn ineligible_broker(
     }
 }
 
-/// Returns the first hard rule that a broker breaks although it answers.
+/// Returns the first hard rule that a broker breaks although it responds.
 fn ineligible_if_reachable(
     broker: BrokerId,
     failed: &BTreeSet<BrokerId>,

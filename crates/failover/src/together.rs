@@ -22,7 +22,7 @@ use tanist_model::failover::snapshot::Snapshot;
 /// has about 3 MB.
 const PARTITIONS_MAX: u32 = 30_000;
 
-/// Groups findings by the plan that answers them. The first of each group gives the plan its
+/// Groups findings by the plan that handles them. The first of each group gives the plan its
 /// incident.
 pub fn group(
     findings: Vec<Finding>,
@@ -139,8 +139,8 @@ fn is_about_to_fail(seen: &BrokerObservation) -> bool {
         || (seen.reachability == Reachability::Late && (seen.was_closed || times_out_soon))
 }
 
-/// Returns whether a late broker gave its last answer at about the same time as the failed one. On
-/// a busy host, a killed process can keep its connections open for some tenths of a second.
+/// Returns whether a late broker gave its last response at about the same time as the failed one.
+/// On a busy host, a killed process can keep its connections open for some tenths of a second.
 fn fell_silent_together(seen: &BrokerObservation, failed_silent_for: Option<Duration>) -> bool {
     let (Some(silent_for), Some(failed_silent_for)) = (seen.silent_for, failed_silent_for) else {
         return false;
@@ -173,7 +173,10 @@ mod tests {
 
         assert!(waits("a", "late 20ms sent 450ms"));
         assert!(!waits("b", "late 20ms sent 450ms"));
-        assert!(!waits("a", "late 20ms sent 100ms"), "it has answered since");
+        assert!(
+            !waits("a", "late 20ms sent 100ms"),
+            "it has responded since"
+        );
         assert!(!waits("a", "reachable 60s sent 300ms"));
     }
 }

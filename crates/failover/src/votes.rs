@@ -1,6 +1,6 @@
 //! Each node's vote on a broker, and the result of all votes.
 //!
-//! Only fresh reports count. A node contradicts a failure only if it got an answer to a request
+//! Only fresh reports count. A node contradicts a failure only if it got a response to a request
 //! that it sent after the failure began. A majority is more than half of all nodes. To act, the
 //! guard also needs at least two votes.
 
@@ -27,12 +27,12 @@ pub struct VoteCount {
     pub(super) refused: usize,
     /// The refused nodes whose connections were accepted first.
     closed: usize,
-    /// Nodes that still get answers.
+    /// Nodes that still get responses.
     pub(super) contradicting: usize,
     /// Nodes that see the broker as healthy.
     pub(super) reachable: usize,
-    /// The same, and nodes that get answers again but wait until the broker is stable.
-    pub(super) answered: usize,
+    /// The same, and nodes that get responses again but wait until the broker is stable.
+    pub(super) responded: usize,
     /// Nodes that tried but cannot observe the broker.
     pub(super) unavailable: usize,
     pub(super) abstaining: usize,
@@ -57,7 +57,8 @@ impl VoteCount {
         2 * self.refused > self.unreachable
     }
 
-    /// Returns `true` if nothing but missing answers speaks against the broker, as during a pause.
+    /// Returns `true` if nothing but missing responses speaks against the broker, as during a
+    /// pause.
     pub(super) fn is_only_silent(&self) -> bool {
         self.is_unreachable_for_majority() && !self.mostly_refused()
     }
@@ -71,9 +72,9 @@ impl VoteCount {
         self.reachable >= self.needed
     }
 
-    /// Returns `true` if a majority gets answers, even if the broker has only just returned.
-    pub fn answers_majority(&self) -> bool {
-        self.answered >= self.needed
+    /// Returns `true` if a majority gets responses, even if the broker has only just returned.
+    pub fn responds_to_majority(&self) -> bool {
+        self.responded >= self.needed
     }
 
     fn count(&mut self, vote: &Vote) {
@@ -100,9 +101,9 @@ impl VoteCount {
         match vote.reachability {
             Some(Reachability::Reachable) => {
                 self.reachable += 1;
-                self.answered += 1;
+                self.responded += 1;
             }
-            Some(Reachability::Recovering) => self.answered += 1,
+            Some(Reachability::Recovering) => self.responded += 1,
             _ => {}
         }
     }
@@ -120,7 +121,7 @@ pub fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vo
         closed: 0,
         contradicting: 0,
         reachable: 0,
-        answered: 0,
+        responded: 0,
         unavailable: 0,
         abstaining: 0,
         needed: votes_needed(snapshot),
@@ -248,8 +249,8 @@ pub(super) fn is_newly_unreachable(broker: BrokerId, snapshot: &Snapshot, policy
     votes.is_unreachable_for_majority() && lost_long_ago.count() < votes.needed
 }
 
-/// Returns how long ago a node sent the last request that the broker has answered. `None` if no
-/// node that counts has had an answer.
+/// Returns how long ago a node sent the last request to which the broker has responded. `None` if
+/// no node that counts has had a response.
 pub fn last_success_sent_ago(
     broker: BrokerId,
     snapshot: &Snapshot,
@@ -262,7 +263,7 @@ pub fn last_success_sent_ago(
 
 /// Like [`last_success_sent_ago`], but only for nodes that still reach the broker, and including the
 /// age of their reports.
-pub(super) fn answered_ago(
+pub(super) fn responded_ago(
     broker: BrokerId,
     snapshot: &Snapshot,
     policy: &Policy,
@@ -397,8 +398,8 @@ pub fn gray_failure(
     None
 }
 
-/// Returns for how long a broker has answered a majority without a failure or a long pause. `None`
-/// if it does not now.
+/// Returns for how long a broker has responded to a majority without a failure or a long pause.
+/// `None` if it does not now.
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
     let times = snapshot
         .reports
@@ -433,18 +434,18 @@ pub(super) fn majority_sees(
         >= votes_needed(snapshot)
 }
 
-/// Returns how long the broker's answers take, if a majority finds them slow.
-pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
+/// Returns how long the broker's responses take, if a majority finds them slow.
+pub fn slow_responses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
     reached_by_majority(
-        broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers),
+        broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_responses),
         snapshot,
     )
 }
 
-/// Returns whether a broker answers slowly, so that others should lead.
+/// Returns whether a broker responds slowly, so that others should lead.
 pub fn is_slower_than_most(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     is_one_of_few(broker, snapshot, |broker| {
-        slow_answers(broker, snapshot, policy).is_some()
+        slow_responses(broker, snapshot, policy).is_some()
     })
 }
 

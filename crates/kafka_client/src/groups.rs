@@ -11,7 +11,7 @@ use futures::future::join_all;
 
 use super::TcpNetwork;
 use super::wire::{
-    Answer, Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Rights,
+    Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Response, Rights,
     TopicPartition, WireError, is_denial,
 };
 use tanist_kafka_operations::Client;
@@ -20,7 +20,7 @@ use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_monitor::groups::{
-    Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
+    Commit, DescribedGroup, GroupsReading, LogRange, TimeQuestions, TimeResponses,
 };
 use tanist_platform::clock;
 
@@ -101,19 +101,19 @@ impl GroupReader {
             .retain(|_, at| now.since(*at) < DENIED_RETRY_AFTER);
         let names = &names;
         let denied = &self.denied;
-        let answers = self
+        let responses = self
             .links
             .iter_mut()
             .map(async |(broker, link)| (*broker, link.groups(*broker, names, denied).await));
 
-        let answers = join_all(answers).await;
+        let responses = join_all(responses).await;
         let mut reading = GroupsReading::default();
-        for (broker, answer) in answers {
+        for (broker, response) in responses {
             let Some(GroupsOfBroker {
                 groups,
                 denied,
                 unwatched,
-            }) = answer
+            }) = response
             else {
                 reading.silent_brokers.insert(broker);
                 continue;
@@ -140,8 +140,12 @@ impl GroupReader {
         let ends = look_up(LogPoint::HighWatermark).await;
         reading.wall_ms = clock::wall_ms();
         let range = |id: &PartitionId| {
-            let offset = |answers: &TimeAnswers| {
-                answers.get(id).copied().flatten().map(|(offset, _)| offset)
+            let offset = |responses: &TimeResponses| {
+                responses
+                    .get(id)
+                    .copied()
+                    .flatten()
+                    .map(|(offset, _)| offset)
             };
             Some((
                 *id,
@@ -162,7 +166,7 @@ impl GroupReader {
         &mut self,
         metadata: &ClusterMetadata,
         questions: TimeQuestions,
-    ) -> TimeAnswers {
+    ) -> TimeResponses {
         let points = questions
             .into_iter()
             .map(|(id, wall_ms)| (id, LogPoint::Time { wall_ms }));
@@ -224,7 +228,7 @@ impl GroupReader {
         &mut self,
         names: &PartitionNames<'_>,
         points: Vec<(PartitionId, LogPoint)>,
-    ) -> TimeAnswers {
+    ) -> TimeResponses {
         let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, LogPoint)>> = BTreeMap::new();
         for (id, point) in points {
             let leader = names
@@ -240,7 +244,7 @@ impl GroupReader {
             }
         }
 
-        let answers = self.links.iter_mut().map(async |(broker, link)| {
+        let responses = self.links.iter_mut().map(async |(broker, link)| {
             let mut found = Vec::new();
             for some in by_leader
                 .get(broker)
@@ -257,7 +261,7 @@ impl GroupReader {
             found
         });
 
-        let found = join_all(answers).await.into_iter().flatten();
+        let found = join_all(responses).await.into_iter().flatten();
         found
             .filter_map(|(partition, record)| Some((names.id(&partition)?, record)))
             .collect()
@@ -268,7 +272,7 @@ impl Link {
     /// Sends one request. Returns `None` if it fails.
     async fn ask<T>(
         &mut self,
-        request: impl AsyncFnOnce(&Connection) -> Result<Answer<T>, WireError>,
+        request: impl AsyncFnOnce(&Connection) -> Result<Response<T>, WireError>,
     ) -> Option<T> {
         let connection = self.connection.as_ref()?;
         self.client.wait_for_takeover().await;
@@ -281,13 +285,13 @@ impl Link {
             self.connection = None;
         }
 
-        let answer = result.ok()?;
-        self.busy = self.busy.saturating_add(answer.round_trip);
-        if let Some(pause) = answer.throttled_for {
+        let response = result.ok()?;
+        self.busy = self.busy.saturating_add(response.round_trip);
+        if let Some(pause) = response.throttled_for {
             tokio::time::sleep(pause).await;
         }
 
-        Some(answer.body)
+        Some(response.body)
     }
 
     /// Reads the groups that this broker coordinates, except the `denied` ones. Returns `None` if a

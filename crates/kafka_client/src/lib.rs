@@ -36,7 +36,7 @@ pub struct KafkaOptions {
     /// How connections are opened. The rights apply only to the steps of plans; probes can never
     /// change Kafka.
     pub connect: Options,
-    /// The ID of the cluster. If it is not set, the first cluster that answers is accepted.
+    /// The ID of the cluster. If it is not set, the first cluster that responds is accepted.
     pub cluster: Option<ClusterId>,
     pub intervals: PollIntervals,
     /// This node's role in the trio. Only a leader sends steps.

@@ -1,4 +1,4 @@
-//! Converts the answers of brokers into the metadata of `tanist_model`.
+//! Converts the responses of brokers into the metadata of `tanist_model`.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::wire::{ClusterView, PartitionView, TopicView};
 use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 
-/// The answers do not say which partitions are being reassigned. Without `cluster`, the metadata
+/// The responses do not say which partitions are being reassigned. Without `cluster`, the metadata
 /// has no brokers.
 pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> ClusterMetadata {
     let mut metadata = ClusterMetadata::default();

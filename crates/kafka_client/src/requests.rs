@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::metadata::{registrations, to_model};
 use super::tcp::{lock, on_other_thread, pong};
 use super::wire::{
-    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order,
-    PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter,
-    TopicOutcome, TopicPartition, TopicView,
+    Altered, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order,
+    PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, Response, ResponseError,
+    TopicFilter, TopicOutcome, TopicPartition, TopicView,
 };
 use tanist_kafka_operations::{
     CallError, Cause, Peer, Reassignment, Reply, Request, TopicSettings,
@@ -38,8 +38,8 @@ use tanist_platform::clock;
 /// Number of partitions in one request, which then has about 400 kB.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// The answer lists every recent producer of each partition, and an answer that is too long closes
-/// the connection.
+/// The response lists every recent producer of each partition, and a response that is too long
+/// closes the connection.
 const PARTITIONS_PER_PRODUCERS_REQUEST: usize = 100;
 
 const TOPICS_PER_REQUEST: usize = 500;
@@ -302,10 +302,10 @@ impl Exchange {
                     .await?
             }
             Request::CreateTopic(topic) => {
-                let answer = open
+                let response = open
                     .create_topics(std::slice::from_ref(&topic), within)
                     .await?;
-                let id = TopicId(*topic_result(answer.body)?.id.as_bytes());
+                let id = TopicId(*topic_result(response.body)?.id.as_bytes());
                 lock(&self.directory).learn_topic(id, topic.name.text());
                 Reply::TopicCreated(id)
             }
@@ -324,8 +324,8 @@ impl Exchange {
 
         let mut ends = BTreeMap::new();
         for chunk in queries.chunks(PARTITIONS_PER_REQUEST) {
-            let answer = self.open.leader_epoch_ends(chunk, self.within).await?;
-            for (partition, end) in answer.body {
+            let response = self.open.leader_epoch_ends(chunk, self.within).await?;
+            for (partition, end) in response.body {
                 ends.extend(names.partition(&partition).map(|id| (id, end)));
             }
         }
@@ -334,8 +334,8 @@ impl Exchange {
     }
 
     async fn read_quorum(&self) -> Result<QuorumReading, CallError> {
-        let answer = self.open.quorum(self.within).await?;
-        quorum_reading(&answer).ok_or_else(|| {
+        let response = self.open.quorum(self.within).await?;
+        quorum_reading(&response).ok_or_else(|| {
             CallError::sent(
                 Cause::Kafka(ResponseError::NotLeaderOrFollower),
                 "no controller is active".to_owned(),
@@ -356,15 +356,15 @@ impl Exchange {
             .await?;
 
         // A leader's log end offsets alone would look as if its followers had copied everything.
-        let answers = self
+        let responses = self
             .list_offsets(led, ReplicaSide::HighWatermark, names)
             .await?;
-        let withheld = answers
+        let withheld = responses
             .iter()
             .filter(|end| end.end_offset == Err(ResponseError::OffsetNotAvailable))
             .filter_map(|end| names.partition(&end.partition))
             .collect();
-        let high_watermarks = known_offsets(answers, names)
+        let high_watermarks = known_offsets(responses, names)
             .map(|(id, end)| (id, end.offset))
             .collect();
 
@@ -380,12 +380,12 @@ impl Exchange {
     /// Reads the log directories, and finds out whether an ACL hides topics in them.
     async fn read_log_dirs(&self, names: &TopicNames) -> Result<LogDirsReading, CallError> {
         let broker = self.broker();
-        let answer = self.open.log_dirs(self.within).await?;
+        let response = self.open.log_dirs(self.within).await?;
 
         // Kafka logs each denial, so a topic is asked for only once. It stays hidden until it
         // appears in the list of all topics.
         let (mut hidden, unexplained): (NamedPartitions, NamedPartitions) = {
-            let partitions = LogDir::partitions_in(&answer.body);
+            let partitions = LogDir::partitions_in(&response.body);
             let directory = lock(&self.directory);
             partitions
                 .into_iter()
@@ -396,7 +396,7 @@ impl Exchange {
         let topics = hidden.keys().cloned().collect();
         lock(&self.directory).hidden.insert(broker, topics);
 
-        Ok(log_dirs_reading(broker, &answer, names, hidden))
+        Ok(log_dirs_reading(broker, &response, names, hidden))
     }
 
     async fn read_epoch_ends(
@@ -426,8 +426,8 @@ impl Exchange {
 
         let mut transactions = BTreeMap::new();
         for chunk in asked.chunks(PARTITIONS_PER_PRODUCERS_REQUEST) {
-            let answer = self.open.open_transactions(chunk, self.within).await?;
-            for (partition, starts) in answer.body {
+            let response = self.open.open_transactions(chunk, self.within).await?;
+            for (partition, starts) in response.body {
                 if chunk.contains(&partition)
                     && let Some(id) = names.partition(&partition)
                 {
@@ -450,11 +450,11 @@ impl Exchange {
             .saturating_add(replicas.len());
         let count = i32::try_from(count).unwrap_or(i32::MAX);
 
-        let answer = self
+        let response = self
             .open
             .create_partitions(topic, count, &broker_numbers(replicas), self.within)
             .await?;
-        topic_result(answer.body).map(|_| Reply::Done)
+        topic_result(response.body).map(|_| Reply::Done)
     }
 
     fn broker(&self) -> BrokerId {
@@ -521,8 +521,8 @@ impl Exchange {
                 Ok(None)
             }
         };
-        let (cluster, answer) = tokio::join!(cluster, self.open.metadata(filter, self.within));
-        let metadata = self.metadata(cluster?, answer?.body.topics).await;
+        let (cluster, response) = tokio::join!(cluster, self.open.metadata(filter, self.within));
+        let metadata = self.metadata(cluster?, response?.body.topics).await;
         Ok(Reply::Metadata(metadata))
     }
 
@@ -562,7 +562,7 @@ impl Exchange {
         Ok(topics)
     }
 
-    /// Converts an answer and stores the names of its topics.
+    /// Converts a response and stores the names of its topics.
     async fn metadata(
         &self,
         cluster: Option<ClusterView>,
@@ -666,7 +666,7 @@ impl Exchange {
             .chain(only_read)
             .chain(timeouts::FORWARDING)
             .collect();
-        let answer = self
+        let response = self
             .open
             .settings(
                 &[Configured::Broker(self.broker().0), Configured::AllBrokers],
@@ -675,12 +675,12 @@ impl Exchange {
             )
             .await?;
 
-        if let Some((_, code)) = answer.body.refused.first() {
+        if let Some((_, code)) = response.body.refused.first() {
             return Err(refused(*code, None));
         }
 
         let mut settings = BrokerSettings::default();
-        for found in answer.body.found {
+        for found in response.body.found {
             let Some(value) = found.value else { continue };
             match (found.of, found.is_own) {
                 (Configured::Broker(_), is_own) => {
@@ -698,14 +698,14 @@ impl Exchange {
     }
 }
 
-/// Converts an answer. Returns `None` if it does not contain the leader or the high watermark.
-fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
-    let quorum = &answer.body;
+/// Converts a response. Returns `None` if it does not contain the leader or the high watermark.
+fn quorum_reading(response: &Response<Quorum>) -> Option<QuorumReading> {
+    let quorum = &response.body;
     let leader = quorum.leader?;
     let replicas = || quorum.voters.iter().chain(&quorum.observers);
     let end = |replica: &QuorumReplica| replica.log_end_offset.and_then(offset);
 
-    // The active controller counts as having fetched at the time of its answer.
+    // The active controller counts as having fetched at the time of its response.
     let now_ms = quorum
         .voters
         .iter()
@@ -717,7 +717,7 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
     };
 
     Some(QuorumReading {
-        sent_at: clock::timestamp_of(answer.asked_at),
+        sent_at: clock::timestamp_of(response.asked_at),
         controller: ControllerId(leader),
         controller_epoch: ControllerEpoch(quorum.leader_epoch),
         high_watermark: quorum.high_watermark.and_then(offset)?,
@@ -756,13 +756,13 @@ fn offset(raw: i64) -> Option<Offset> {
 
 fn log_dirs_reading(
     broker: BrokerId,
-    answer: &Answer<Vec<LogDir>>,
+    response: &Response<Vec<LogDir>>,
     names: &TopicNames,
     hidden: NamedPartitions,
 ) -> LogDirsReading {
     let mut replica_bytes = BTreeMap::new();
     let mut replica_dirs = BTreeMap::new();
-    for (position, dir) in answer.body.iter().enumerate() {
+    for (position, dir) in response.body.iter().enumerate() {
         for replica in dir.replicas.iter().filter(|replica| !replica.future) {
             let Some((id, size)) = names
                 .partition(&replica.partition)
@@ -771,14 +771,14 @@ fn log_dirs_reading(
                 continue;
             };
             replica_bytes.insert(id, size);
-            if answer.body.len() > 1 {
+            if response.body.len() > 1 {
                 replica_dirs.insert(id, position);
             }
         }
     }
 
-    let sent_at = clock::timestamp_of(answer.asked_at);
-    let dirs = answer.body.iter().map(log_dir_state).collect();
+    let sent_at = clock::timestamp_of(response.asked_at);
+    let dirs = response.body.iter().map(log_dir_state).collect();
     LogDirsReading {
         broker,
         sent_at,
@@ -817,7 +817,7 @@ fn topic_result(outcomes: Vec<TopicOutcome>) -> Result<TopicOutcome, CallError> 
         Some(outcome) => Ok(outcome),
         None => Err(CallError::sent(
             Cause::Other(ProbeError::Malformed),
-            "the answer does not mention the topic".to_owned(),
+            "the response does not mention the topic".to_owned(),
         )),
     }
 }
@@ -829,10 +829,10 @@ fn refused(code: ResponseError, message: Option<String>) -> CallError {
 
 /// Leaves out the partitions with an error.
 fn known_offsets(
-    answers: Vec<EndOffset>,
+    responses: Vec<EndOffset>,
     names: &TopicNames,
 ) -> impl Iterator<Item = (PartitionId, LogEndOffset)> {
-    answers.into_iter().filter_map(|end| {
+    responses.into_iter().filter_map(|end| {
         let log_end_offset = LogEndOffset {
             offset: offset(end.end_offset.ok()?)?,
             leader_epoch: end.leader_epoch.map(LeaderEpoch),
@@ -887,7 +887,7 @@ mod tests {
             let old = entry(2, 50, 1_000);
             let new = entry(2, new_end, 9_000);
             for observers in [vec![old.clone(), new.clone()], vec![new, old]] {
-                let answer = Answer {
+                let response = Response {
                     body: Quorum {
                         leader: Some(101),
                         high_watermark: Some(90),
@@ -899,7 +899,7 @@ mod tests {
                     asked_at: clock::now(),
                     round_trip: Duration::ZERO,
                 };
-                let log_end_offsets = quorum_reading(&answer).unwrap().log_end_offsets;
+                let log_end_offsets = quorum_reading(&response).unwrap().log_end_offsets;
                 assert_eq!(log_end_offsets.get(&BrokerId(2)).copied(), offset(new_end));
             }
         }

@@ -15,7 +15,7 @@ use tracing::Instrument as _;
 use super::KafkaOptions;
 use super::requests::{Directory, Exchange};
 use super::wire::{
-    Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError,
+    CloseReason, Connection, Endpoint, Obstacle, Options, Response, Rights, Sent, WireError,
 };
 use tanist_kafka_operations::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, Term};
@@ -37,12 +37,12 @@ pub struct TcpNetwork {
     stop: CancellationToken,
 }
 
-/// A connection to one broker for one purpose. A request without an answer closes it.
+/// A connection to one broker for one purpose. A request without a response closes it.
 #[derive(Debug)]
 pub struct TcpConnection {
     peer: Peer,
     purpose: Purpose,
-    /// `None` after a request without an answer.
+    /// `None` after a request without a response.
     open: Arc<Mutex<Option<Arc<Connection>>>>,
 }
 
@@ -264,12 +264,12 @@ pub(super) fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
     lock.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(super) fn pong<T>(answer: &Answer<T>, connection: &Connection) -> Pong {
-    let sent_at = clock::timestamp_of(answer.asked_at);
+pub(super) fn pong<T>(response: &Response<T>, connection: &Connection) -> Pong {
+    let sent_at = clock::timestamp_of(response.asked_at);
     Pong {
         sent_at,
-        round_trip: answer.round_trip,
-        throttled_for: answer.throttled_for,
+        round_trip: response.round_trip,
+        throttled_for: response.throttled_for,
         release: connection.features().release(),
     }
 }
@@ -297,13 +297,13 @@ impl From<WireError> for CallError {
                 why: Obstacle::DnsFailed,
                 ..
             } => Cause::Other(ProbeError::Local),
-            // `HostUnreachable` means that the broker's own host does not answer.
+            // `HostUnreachable` means that the broker's own host does not respond.
             WireError::Unreachable {
                 why: Obstacle::Network(kind),
                 ..
             } if *kind != ErrorKind::HostUnreachable => Cause::Other(ProbeError::Local),
             WireError::Unreachable { .. } => Cause::ConnectTimedOut,
-            WireError::Unanswered { within, .. } => Cause::NoAnswer(*within),
+            WireError::NoResponse { within, .. } => Cause::NoResponse(*within),
             WireError::Closed { reason, .. } => closed_because(*reason),
             WireError::Denied { code, .. } | WireError::Refused { code, .. } => Cause::Kafka(*code),
             WireError::ClosedEarly { .. } => Cause::Other(ProbeError::ClosedEarly),

@@ -4,8 +4,8 @@
 //! or cache. The caller chooses the node, sets a time limit for each request, and learns from
 //! [`WireError`] what to do next.
 //!
-//! Requests are encoded by the crate `kafka-protocol`, but answers are decoded here. The crate
-//! allocates memory for any array length in an answer, so an invalid length can abort the process.
+//! Requests are encoded by the crate `kafka-protocol`, but responses are decoded here. The crate
+//! allocates memory for any array length in a response, so an invalid length can abort the process.
 //! [`reader`] refuses arrays that are longer than the received bytes. A test compares these
 //! decoders with the crate's encoders.
 
@@ -49,7 +49,7 @@ pub use kafka_protocol::ResponseError;
 pub use admin::{Altered, Configured, Setting, Settings, TopicOutcome};
 pub use api::{Api, Rights, Touch, Versions};
 pub use cluster::{Allowed, ClusterView, Operation, RegisteredBroker};
-pub use connection::{Answer, Connection, Decoded, Decoder, Options};
+pub use connection::{Connection, Decoded, Decoder, Options, Response};
 pub use copies::{ReplicaEpochEnd, ReplicaTransactions};
 pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};
 pub use groups::{Commits, GroupProtocol, ListedGroup, Members, PerGroup};
@@ -90,7 +90,7 @@ impl TopicPartition {
     }
 }
 
-/// The answer about one partition.
+/// The response about one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionOutcome {
     pub partition: TopicPartition,

@@ -63,7 +63,7 @@ impl<N: Network> StepSender<N> {
                         let created = new_partitions(id, 0, topic.replicas.len());
                         Ok(step_status(&created, &[]))
                     }
-                    other => Err(ApplyError::Unanswered(format!(
+                    other => Err(ApplyError::NoResponse(format!(
                         "unexpected reply {other:?}"
                     ))),
                 }
@@ -339,8 +339,8 @@ fn new_partitions(topic: TopicId, existing: usize, count: usize) -> Vec<Partitio
         .collect()
 }
 
-/// Combines the answers to requests that change settings. If only some of them took effect, the
-/// result is unknown as long as one has no answer.
+/// Combines the responses to requests that change settings. If only some of them took effect, the
+/// result is unknown as long as one has no response.
 fn combine_results(
     results: Vec<Result<Reply, ApplyError>>,
     mut refused: BTreeSet<StepRefusal>,
@@ -357,7 +357,7 @@ fn combine_results(
                 }
             }
             Ok(other) => {
-                error = Some(ApplyError::Unanswered(format!(
+                error = Some(ApplyError::NoResponse(format!(
                     "unexpected reply {other:?}"
                 )))
             }
@@ -370,8 +370,8 @@ fn combine_results(
     }
 
     match (error, refusal) {
-        (Some(error @ ApplyError::Unanswered(_)), _) => Err(error),
-        (Some(error), _) if has_changed => Err(ApplyError::Unanswered(format!(
+        (Some(error @ ApplyError::NoResponse(_)), _) => Err(error),
+        (Some(error), _) if has_changed => Err(ApplyError::NoResponse(format!(
             "only some of the settings were changed: {error}"
         ))),
         (Some(error), _) => Err(error),
@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn result_of_changed_settings_follows_from_all_answers() {
+    fn result_of_changed_settings_follows_from_all_responses() {
         let done = || {
             Ok(Reply::SettingResults(
                 [(SettingOwner::Broker(BrokerId(1)), None)].into(),
@@ -542,7 +542,7 @@ mod tests {
             refused: Kafka refused the request: no number
             done, refused: done except [InvalidSetting]
             unreachable: cannot reach a Kafka controller, nothing was sent: b2 is down
-            done, unreachable: Kafka did not answer, the step may have been applied: only some of the settings were changed: cannot reach a Kafka controller, nothing was sent: b2 is down
+            done, unreachable: Kafka did not respond, the step may have been applied: only some of the settings were changed: cannot reach a Kafka controller, nothing was sent: b2 is down
             deleted topic: the cluster has changed since the plan was made (Stale)
             deleted topic, done: done except [Stale]
         "#]]

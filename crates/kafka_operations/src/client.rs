@@ -155,7 +155,7 @@ impl<N: Network> Client<N> {
             .map(|index| self.describe_cluster(Peer::Bootstrap(index)))
             .collect();
 
-        let mut last_error = ProbeError::NoAnswer;
+        let mut last_error = ProbeError::NoResponse;
         while let Some(reply) = replies.next().await {
             match reply {
                 Ok(Reply::Cluster { registered, .. }) => {

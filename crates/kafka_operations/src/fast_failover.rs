@@ -6,12 +6,12 @@
 //! Kafka does not fail over. It begins to remove the replica on the failed broker instead, and
 //! deletes it as soon as all others are in sync again. That can take less than a second.
 //!
-//! So the request goes only through a broker that has just answered from the controller, and a
+//! So the request goes only through a broker that has just responded from the controller, and a
 //! cancel is written right behind it. A broker reads the next request of a connection only after it
-//! has answered the one before. However long it holds the first request, the cancel follows one
+//! has responded to the one before. However long it holds the first request, the cancel follows one
 //! round trip later, and changes nothing where the failover has worked. But a broker drops unread
 //! requests when the connection closes, so the connection must stay open until the cancel is
-//! answered.
+//! acknowledged.
 //!
 //! A replica can still be lost, if the forwarding broker dies or rejoins an ISR between the two
 //! requests. All can be lost if the connection ends while that broker hangs, for example at a
@@ -86,18 +86,20 @@ impl<N: Network> StepSender<N> {
             .client
             .network
             .call(&forwarder.connection, request, within);
-        let (answer, answer_behind) = join(request, self.client.within(within, &mut behind)).await;
+        let (response, response_behind) =
+            join(request, self.client.within(within, &mut behind)).await;
         if let Err(CallError {
             may_have_arrived: false,
             message,
             ..
-        }) = answer
+        }) = response
         {
             return Err(ApplyError::Unreachable(message));
         }
 
-        let is_waiting = answer_behind.is_none();
-        let Some(removals) = answer_behind.and_then(|answer| read_removals(answer, &partitions))
+        let is_waiting = response_behind.is_none();
+        let Some(removals) =
+            response_behind.and_then(|response| read_removals(response, &partitions))
         else {
             // Kafka has not confirmed the end of the failover, so the broker may still hold it and
             // pass it on later. Tanist does not repeat it through another broker, and the leader
@@ -117,14 +119,14 @@ impl<N: Network> StepSender<N> {
                 let client = Arc::clone(&self.client);
                 let keep_connection = async move {
                     if read_removals(behind.await, &open.partitions).is_some() {
-                        client.network.report(Fact::LateAnswer(open)).await;
+                        client.network.report(Fact::LateResponse(open)).await;
                     }
                 };
                 self.client.network.spawn(keep_connection.boxed());
             }
 
-            return Err(ApplyError::Unanswered(format!(
-                "{} has not answered the failover",
+            return Err(ApplyError::NoResponse(format!(
+                "{} has not responded to the failover",
                 forwarder.broker
             )));
         };
@@ -145,7 +147,7 @@ impl<N: Network> StepSender<N> {
         for id in removals.in_progress {
             unmoved.insert(id, StepRefusal::NotConfirmed);
         }
-        for (why, id) in refused_partitions(answer, &partitions)? {
+        for (why, id) in refused_partitions(response, &partitions)? {
             unmoved.insert(id, why);
         }
 
@@ -213,9 +215,9 @@ impl<N: Network> StepSender<N> {
                 cause: Cause::Kafka(code),
                 ..
             }) => Some(code),
-            // The controller has just answered on this connection, so time is what was missing.
+            // The controller has just responded on this connection, so time is what was missing.
             Err(CallError {
-                cause: Cause::NoAnswer(_),
+                cause: Cause::NoResponse(_),
                 ..
             }) => return Err(ApplyError::Expired),
             Ok(_) | Err(_) => None,
@@ -247,11 +249,14 @@ fn reassign(reassignments: Vec<Reassignment>) -> Request {
     }
 }
 
-/// Reads the answer to the request behind the failover. Returns `None` if it does not prove that
+/// Reads the response to the request behind the failover. Returns `None` if it does not prove that
 /// the failover has ended.
-fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) -> Option<Removals> {
+fn read_removals(
+    response: Result<Reply, CallError>,
+    partitions: &PartitionSet,
+) -> Option<Removals> {
     let mut removals = Removals::default();
-    match answer {
+    match response {
         Ok(Reply::Reassignments(ongoing)) => {
             removals.in_progress = ongoing
                 .iter()
@@ -286,12 +291,12 @@ fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) ->
 
 /// Returns the partitions for which Kafka has refused the failover.
 fn refused_partitions(
-    answer: Result<Reply, CallError>,
+    response: Result<Reply, CallError>,
     partitions: &PartitionSet,
 ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
-    match answer {
+    match response {
         Ok(Reply::PartitionResults(results)) => refusals(results),
-        Ok(other) => Err(ApplyError::Unanswered(format!(
+        Ok(other) => Err(ApplyError::NoResponse(format!(
             "unexpected reply {other:?}"
         ))),
         Err(CallError {
@@ -306,6 +311,6 @@ fn refused_partitions(
             .iter()
             .map(|id| (refusal_from(code), id))
             .collect()),
-        Err(CallError { message, .. }) => Err(ApplyError::Unanswered(message)),
+        Err(CallError { message, .. }) => Err(ApplyError::NoResponse(message)),
     }
 }

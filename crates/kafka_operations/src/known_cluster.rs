@@ -59,11 +59,11 @@ struct LogFollowers {
 
 #[derive(Debug)]
 struct KnownBroker {
-    /// Whether it has answered the last ping. Other requests prefer such brokers.
-    answers: bool,
-    /// Of its last answer to a ping, with the throttle time.
+    /// Whether it has responded to the last ping. Other requests prefer such brokers.
+    responds: bool,
+    /// Of its last response to a ping, with the throttle time.
     round_trip: Duration,
-    /// `None` until it has answered for the first time.
+    /// `None` until it has responded for the first time.
     release: Option<KafkaRelease>,
     /// `follower.replication.throttled.rate` in bytes per second. `None` if it has no limit, or has
     /// not been read.
@@ -77,7 +77,7 @@ struct KnownBroker {
 impl KnownBroker {
     fn new(now: Timestamp) -> Self {
         Self {
-            answers: true,
+            responds: true,
             round_trip: Duration::ZERO,
             release: None,
             follower_throttle: None,
@@ -142,23 +142,23 @@ impl KnownCluster {
             .map(|known| Arc::clone(&known.ping_wanted))
     }
 
-    pub(super) fn answers(&self, broker: BrokerId) -> bool {
+    pub(super) fn responds(&self, broker: BrokerId) -> bool {
         self.known()
             .brokers
             .get(&broker)
-            .is_some_and(|known| known.answers)
+            .is_some_and(|known| known.responds)
     }
 
-    /// Returns how long the last ping took. `None` if the broker has not answered it.
+    /// Returns how long the last ping took. `None` if the broker has not responded to it.
     pub(super) fn round_trip(&self, broker: BrokerId) -> Option<Duration> {
         let known = self.known();
         let known = known.brokers.get(&broker)?;
-        known.answers.then_some(known.round_trip)
+        known.responds.then_some(known.round_trip)
     }
 
-    pub(super) fn note_answer(&self, broker: BrokerId, round_trip: Duration) {
+    pub(super) fn note_response(&self, broker: BrokerId, round_trip: Duration) {
         if let Some(known) = self.known().brokers.get_mut(&broker) {
-            known.answers = true;
+            known.responds = true;
             known.round_trip = round_trip;
         }
     }
@@ -169,7 +169,7 @@ impl KnownCluster {
         }
     }
 
-    /// Returns whether the project has tested the releases of all brokers that have answered.
+    /// Returns whether the project has tested the releases of all brokers that have responded.
     pub(super) fn are_releases_tested(&self) -> bool {
         let known = self.known();
         let mut releases = known
@@ -180,16 +180,16 @@ impl KnownCluster {
         releases.peek().is_some() && releases.all(KafkaRelease::is_tested)
     }
 
-    /// Notes an unanswered ping. If the broker answered before, other brokers may now be taking
-    /// over its leaderships.
+    /// Notes a ping without a response. If the broker responded before, other brokers may now be
+    /// taking over its leaderships.
     pub(super) fn note_silence(&self, broker: BrokerId, now: Timestamp, intervals: &PollIntervals) {
         let mut known = self.known();
         let Some(silent) = known.brokers.get_mut(&broker) else {
             return;
         };
 
-        if silent.answers {
-            silent.answers = false;
+        if silent.responds {
+            silent.responds = false;
             known.takeover.broker_lost(now, intervals);
         }
     }
@@ -207,12 +207,13 @@ impl KnownCluster {
         }
     }
 
-    /// Returns whether the broker answers pings, and its rate limit has room for a routine request.
+    /// Returns whether the broker responds to pings, and its rate limit has room for a routine
+    /// request.
     pub(super) fn is_free(&self, broker: BrokerId, now: Timestamp) -> bool {
         self.known()
             .brokers
             .get_mut(&broker)
-            .is_some_and(|known| known.answers && known.rate_limiter.has_room(now))
+            .is_some_and(|known| known.responds && known.rate_limiter.has_room(now))
     }
 
     /// Returns whether a routine request that was due at `due_at` may be sent now, and counts it.
@@ -223,7 +224,7 @@ impl KnownCluster {
             .is_some_and(|known| known.rate_limiter.try_take_routine(due_at, now))
     }
 
-    /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at
+    /// Returns the brokers that are not excluded: those that respond first, then by ID, starting at
     /// `offset`.
     pub(super) fn candidate_brokers(
         &self,
@@ -239,7 +240,7 @@ impl KnownCluster {
             .collect();
 
         peer_selector::candidate_brokers(brokers, offset, |id| {
-            known.brokers.get(id).is_some_and(|broker| broker.answers)
+            known.brokers.get(id).is_some_and(|broker| broker.responds)
         })
     }
 
@@ -266,7 +267,7 @@ impl KnownCluster {
 
     /// Stores the metadata, and forgets the brokers that have left the cluster. Returns these.
     ///
-    /// They are neither registered nor in any replica list, and they do not answer. If one of them
+    /// They are neither registered nor in any replica list, and they do not respond. If one of them
     /// comes back, the metadata contains its address again.
     pub(super) fn learn_metadata(&self, metadata: &Arc<ClusterMetadata>) -> Vec<BrokerId> {
         let mut known = self.known();
@@ -276,7 +277,7 @@ impl KnownCluster {
         }
 
         let left = known.brokers.extract_if(.., |id, broker| {
-            !metadata.brokers.contains_key(id) && !broker.answers
+            !metadata.brokers.contains_key(id) && !broker.responds
         });
         left.map(|(id, _)| id).collect()
     }

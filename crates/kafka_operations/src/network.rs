@@ -103,7 +103,7 @@ pub enum Purpose {
     Steps,
 }
 
-/// The answer to a ping.
+/// The response to a ping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pong {
     pub sent_at: Timestamp,
@@ -129,8 +129,8 @@ pub struct CallError {
 pub enum Cause {
     ConnectionRefused,
     ConnectTimedOut,
-    /// The broker did not answer within this time.
-    NoAnswer(Duration),
+    /// The broker did not respond within this time.
+    NoResponse(Duration),
     /// The broker has closed the connection.
     Closed,
     /// Kafka has refused the whole request.
@@ -165,7 +165,7 @@ impl From<Cause> for ProbeError {
             Cause::Other(error) => error,
             Cause::Kafka(code) if is_denial(code) => Self::Denied,
             Cause::Kafka(ResponseError::UnsupportedVersion) => Self::Unsupported,
-            _ => Self::NoAnswer,
+            _ => Self::NoResponse,
         }
     }
 }

@@ -1,15 +1,15 @@
-//! Selects the broker that gets the next request. Brokers that did not answer come last.
+//! Selects the broker that gets the next request. Brokers that did not respond come last.
 //!
 //! A connection proves nothing, because a stopped process still accepts connections.
 
 use super::timing::BROKERS_PER_QUERY;
 
-/// Remembers which brokers answer.
+/// Remembers which brokers respond.
 #[derive(Debug, Clone)]
 pub(super) struct PeerSelector<T> {
     /// The one that carried out the last change.
     last_served: Option<T>,
-    /// Those that have not answered their last request, or accepted no connection.
+    /// Those that have not responded to their last request, or accepted no connection.
     unresponsive: Vec<T>,
 }
 
@@ -23,8 +23,8 @@ impl<T> Default for PeerSelector<T> {
 }
 
 impl<T: Clone + PartialEq> PeerSelector<T> {
-    /// Sorts the peers: first those that answer requests, then those in `responding`, which have
-    /// just answered a probe, then the one that carried out the last change.
+    /// Sorts the peers: first those that respond to requests, then those in `responding`, which
+    /// have just responded to a probe, then the one that carried out the last change.
     pub(super) fn by_preference(&self, mut peers: Vec<T>, responding: &[T]) -> Vec<T> {
         peers.sort_by_key(|peer| {
             (
@@ -42,12 +42,12 @@ impl<T: Clone + PartialEq> PeerSelector<T> {
         self.responded(peer);
     }
 
-    /// Notes that a peer has answered.
+    /// Notes that a peer has responded.
     pub(super) fn responded(&mut self, peer: &T) {
         self.unresponsive.retain(|silent| silent != peer);
     }
 
-    /// Notes that a peer has not answered. The next request goes to another one.
+    /// Notes that a peer has not responded. The next request goes to another one.
     pub(super) fn timed_out(&mut self, peer: &T) {
         self.last_served.take_if(|last| last == peer);
         if !self.unresponsive.contains(peer) {
@@ -56,19 +56,19 @@ impl<T: Clone + PartialEq> PeerSelector<T> {
     }
 }
 
-/// Returns the brokers to query, starting at a position in the list. Those that answer come first.
+/// Returns the brokers to query, starting at a position in the list. Those that respond come first.
 pub(super) fn candidate_brokers<T>(
     mut peers: Vec<T>,
     start: usize,
-    answers: impl Fn(&T) -> bool,
+    responds: impl Fn(&T) -> bool,
 ) -> Vec<T> {
     let length = peers.len();
     peers.rotate_left(start.checked_rem(length).unwrap_or(0));
-    peers.sort_by_key(|peer| !answers(peer));
+    peers.sort_by_key(|peer| !responds(peer));
     peers
 }
 
-/// Returns the position at which a query continues after this many attempts without an answer.
+/// Returns the position at which a query continues after this many attempts without a response.
 pub(super) fn rotation_offset(attempt: usize) -> usize {
     attempt.saturating_mul(BROKERS_PER_QUERY)
 }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn broker_that_answered_a_probe_is_asked_first() {
+    fn broker_that_responded_to_a_probe_is_asked_first() {
         let selector = PeerSelector {
             last_served: Some(1),
             unresponsive: vec![2],
@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(
             selector.by_preference(vec![1, 2, 3, 4], &[2, 3, 4]),
             [3, 4, 1, 2],
-            "an answered probe does not prove that changes work"
+            "a response to a probe does not prove that changes work"
         );
 
         assert_eq!(
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_broker_is_asked_earlier_once_it_answers_again() {
+    fn silent_broker_is_asked_earlier_once_it_responds_again() {
         let mut selector = PeerSelector::default();
         selector.succeeded(&2);
         selector.timed_out(&2);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_query_goes_to_other_brokers() {
+    fn query_without_response_goes_to_other_brokers() {
         let queried = |attempt, silent: &[i32]| {
             let mut order =
                 candidate_brokers(vec![1, 2, 3, 4, 5], rotation_offset(attempt), |peer| {

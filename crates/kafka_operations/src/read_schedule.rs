@@ -52,7 +52,7 @@ const IDLE_ROUNDS_MAX: usize = 12;
 /// few partitions reach the code for large clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadSizes {
-    /// For one answer to `DescribeTopicPartitions`.
+    /// For one response to `DescribeTopicPartitions`.
     pub partitions_per_page: usize,
     /// For one reading of a broker's log end offsets. It needs about 10 ms for the default.
     pub idle_replicas_per_round: usize,

@@ -78,7 +78,7 @@ impl<N: Network> StepSender<N> {
             _ => None,
         };
         let (_, registered) = self
-            .first_answer(preference, &Request::DescribeCluster, read, lease)
+            .first_response(preference, &Request::DescribeCluster, read, lease)
             .await?;
         let mut metadata = Arc::unwrap_or_clone(metadata);
         metadata.brokers = registered
@@ -96,9 +96,9 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Fails unless each running broker has the log that the plan shows, or still does not answer.
+    /// Fails unless each running broker has the log that the plan shows, or still does not respond.
     /// The metadata would not show a broker that has restarted with another disk, or a fenced one
-    /// that answers again.
+    /// that responds again.
     async fn check_logs(
         &self,
         recoveries: &[PartitionRecovery],
@@ -107,10 +107,10 @@ impl<N: Network> StepSender<N> {
         let mut planned: BTreeMap<BrokerId, BTreeMap<PartitionId, Option<Offset>>> =
             BTreeMap::new();
         for recovery in recoveries {
-            // A broker that was down and answers pings again may have the best copy, whether or not
-            // it would tell its log end offset in time.
+            // A broker that was down and responds to pings again may have the best copy, whether or
+            // not it would tell its log end offset in time.
             let has_returned = recovery.missing.iter().any(|(broker, why)| {
-                *why != MissingCopy::NoAnswer && self.client.known.answers(*broker)
+                *why != MissingCopy::NoResponse && self.client.known.responds(*broker)
             });
             if has_returned {
                 return Err(ApplyError::Stale(StepRefusal::Stale));
@@ -120,7 +120,7 @@ impl<N: Network> StepSender<N> {
                 .copies()
                 .map(|known| (known.copy.broker, Some(known.copy.log_end_offset)));
             let silent = recovery
-                .missing_because(MissingCopy::NoAnswer)
+                .missing_because(MissingCopy::NoResponse)
                 .map(|broker| (broker, None));
             for (broker, log_end_offset) in known.chain(silent) {
                 planned
@@ -137,7 +137,7 @@ impl<N: Network> StepSender<N> {
         join_all(checks).await.into_iter().collect()
     }
 
-    /// A planned log end offset of `None` means that the replica has not answered.
+    /// A planned log end offset of `None` means that the replica has not responded.
     async fn check_logs_of(
         &self,
         broker: BrokerId,

@@ -48,7 +48,7 @@ pub enum Request {
     /// Reads the throttles of the broker, and its settings that people can change.
     BrokerSettings,
     TopicSettings(BTreeSet<TopicId>),
-    /// Reads these topics, or all if the set is empty. The broker answers from its own copy of the
+    /// Reads these topics, or all if the set is empty. The broker responds from its own copy of the
     /// metadata, which may be outdated.
     Metadata(BTreeSet<TopicId>),
     /// Reads where earlier epochs end in logs that the broker leads (`OffsetForLeaderEpoch`). It
@@ -65,9 +65,9 @@ pub enum Request {
     /// Asks whether Kafka accepts a broker in a list of replicas, and changes nothing.
     ///
     /// It is a reassignment to this broker alone, with [`ReplicationFactorChange::Forbidden`], so
-    /// the partition must have several replicas. Kafka answers `InvalidReplicaAssignment` if the
-    /// broker is cordoned or not registered, and otherwise `InvalidReplicationFactor`. Kafka before
-    /// 4.1 would carry it out, so there it fails as unsupported, without being sent.
+    /// the partition must have several replicas. Kafka responds with `InvalidReplicaAssignment` if
+    /// the broker is cordoned or not registered, and otherwise `InvalidReplicationFactor`. Kafka
+    /// before 4.1 would carry it out, so there it fails as unsupported, without being sent.
     CheckReplica {
         partition: PartitionId,
         broker: BrokerId,
@@ -131,7 +131,7 @@ pub enum ElectionKind {
     Unclean,
 }
 
-/// A broker's answer to a [`Request`]. It can contain errors of single partitions or topics.
+/// A broker's response to a [`Request`]. It can contain errors of single partitions or topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     Pong(Pong),
@@ -164,7 +164,7 @@ pub enum Reply {
     Done,
 }
 
-/// A replica's answer to [`Request::FetchEpochEnds`].
+/// A replica's response to [`Request::FetchEpochEnds`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchedEpochEnd {
     /// Where the next epoch of the log begins, or the log end offset if there is none.

@@ -46,11 +46,11 @@ pub enum ApplyError {
     #[error("cannot reach a Kafka controller, nothing was sent: {0}")]
     Unreachable(String),
     /// Nothing was sent, and the plan stops.
-    #[error("cannot check whether the broker answers again, so it stays registered: {0}")]
+    #[error("cannot check whether the broker responds again, so it stays registered: {0}")]
     MayBeAlive(String),
     /// Read the state back from Kafka. Do not send the step again.
-    #[error("Kafka did not answer, the step may have been applied: {0}")]
-    Unanswered(String),
+    #[error("Kafka did not respond, the step may have been applied: {0}")]
+    NoResponse(String),
     /// Kafka refused the whole request, with this message.
     #[error("Kafka refused the request: {1}")]
     Refused(StepRefusal, String),
@@ -72,14 +72,14 @@ pub struct Applied {
 /// The metadata after a plan, as several brokers show it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadBackResult {
-    /// One for each broker that answered in time, at most two.
+    /// One for each broker that responded in time, at most two.
     pub metadata_views: Vec<ClusterMetadata>,
     /// How many were requested: two, or one if only one broker is left.
     pub metadata_wanted: usize,
 }
 
 impl ReadBackResult {
-    /// Returns whether all brokers answered.
+    /// Returns whether all brokers responded.
     pub fn is_complete(&self) -> bool {
         self.metadata_views.len() >= self.metadata_wanted
     }
@@ -105,12 +105,12 @@ pub(super) struct SendLease {
 pub(super) struct PeerPreference {
     /// Brokers that lose leadership or replicas in this step. They are not asked.
     excluded: BTreeSet<BrokerId>,
-    /// Those that have just answered. They are asked first, because a stopped process still accepts
-    /// connections.
+    /// Those that have just responded. They are asked first, because a stopped process still
+    /// accepts connections.
     responsive: Vec<BrokerId>,
 }
 
-/// A broker that has just answered, and the connection on which it did.
+/// A broker that has just responded, and the connection on which it did.
 pub(super) struct Responder<C> {
     pub(super) broker: BrokerId,
     pub(super) connection: Arc<C>,
@@ -121,14 +121,15 @@ type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
 
 /// What a step reads before it moves leaders.
 struct FreshReadings<C> {
-    /// The metadata of each broker that has answered.
-    answers: Vec<Arc<ClusterMetadata>>,
+    /// The metadata of each broker that has responded.
+    responses: Vec<Arc<ClusterMetadata>>,
     /// The topics whose throttle is new, or may be lower than the plan knows.
     newly_throttled: BTreeSet<TopicId>,
     forwarder: Forwarder<C>,
 }
 
-/// How many brokers a step asks for its partitions. Two must answer, and some may just have failed.
+/// How many brokers a step asks for its partitions. Two must respond, and some may just have
+/// failed.
 const METADATA_SOURCES_MAX: usize = 6;
 
 /// A step that moves leaders begins in any case if this much of its time is left. A new intent
@@ -242,12 +243,12 @@ impl<N: Network> StepSender<N> {
         excluded: &BTreeSet<BrokerId>,
         topics: &BTreeSet<TopicId>,
     ) -> ReadBackResult {
-        // An answer that came after the end of the intent has cost its connection.
+        // A response that came after the end of the intent has cost its connection.
         self.connect_to_slow_brokers(excluded).await;
 
-        // If only one broker is left, its answer must be enough.
+        // If only one broker is left, its response must be enough.
         let metadata_wanted = self.brokers(excluded).len().clamp(1, 2);
-        let answers = self
+        let responses = self
             .read_metadata(
                 excluded,
                 topics,
@@ -257,7 +258,7 @@ impl<N: Network> StepSender<N> {
             )
             .await;
 
-        let metadata_views = answers
+        let metadata_views = responses
             .into_iter()
             .map(|(_, metadata)| Arc::unwrap_or_clone(metadata))
             .collect();
@@ -289,13 +290,13 @@ impl<N: Network> StepSender<N> {
         // elect a replica that is not eligible, but a fast failover can cost a replica (decision
         // 4). `fast_failover.rs` limits that risk.
         let FreshReadings {
-            answers,
+            responses,
             newly_throttled,
             forwarder: (forwarder, reassigning),
         } = self
             .read_before_moving(step.action.moves(), &mut preference, lease)
             .await?;
-        let metadata = merge(&answers)?;
+        let metadata = merge(&responses)?;
         let PreflightResult {
             mut ready,
             already_done: mut done,
@@ -311,7 +312,8 @@ impl<N: Network> StepSender<N> {
             let stale = ready
                 .iter()
                 .filter(|partition| {
-                    !agree_on_replicas(&answers, partition.id) || self.needs_all_replicas(partition)
+                    !agree_on_replicas(&responses, partition.id)
+                        || self.needs_all_replicas(partition)
                 })
                 .map(|partition| (StepRefusal::Stale, partition.id))
                 .collect();
@@ -403,10 +405,10 @@ impl<N: Network> StepSender<N> {
         .map(|(new, lowered)| &new | &lowered);
 
         if !is_slow(fastest) {
-            let (answers, newly_throttled) =
+            let (responses, newly_throttled) =
                 join(self.read_again(topics, preference, lease), settings).await;
             return Ok(FreshReadings {
-                answers: answers?,
+                responses: responses?,
                 newly_throttled,
                 forwarder: self.find_forwarder(preference, lease).await?,
             });
@@ -423,14 +425,14 @@ impl<N: Network> StepSender<N> {
         self.client.network.spawn(connect);
 
         let mut for_metadata = preference.clone();
-        let (answers, newly_throttled, forwarder) = join3(
+        let (responses, newly_throttled, forwarder) = join3(
             self.read_again(topics, &mut for_metadata, lease),
             settings,
             self.find_forwarder(preference, lease),
         )
         .await;
         Ok(FreshReadings {
-            answers: answers?,
+            responses: responses?,
             newly_throttled,
             forwarder: forwarder?,
         })
@@ -438,8 +440,8 @@ impl<N: Network> StepSender<N> {
 
     /// Reads the settings of these topics, and returns those with a new throttle.
     ///
-    /// The plan knows them from a reading that is up to 30 s old. If no broker answers in time, the
-    /// step goes on with that reading: settings rarely change, and clients wait for a leader.
+    /// The plan knows them from a reading that is up to 30 s old. If no broker responds in time,
+    /// the step goes on with that reading: settings rarely change, and clients wait for a leader.
     async fn read_settings_again(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -448,7 +450,7 @@ impl<N: Network> StepSender<N> {
     ) -> BTreeSet<TopicId> {
         let client = &self.client;
         let now = client.network.now();
-        peers.retain(|peer| client.known.answers(*peer) && !client.known.lags(*peer, now));
+        peers.retain(|peer| client.known.responds(*peer) && !client.known.lags(*peer, now));
         peers.sort_by_cached_key(|peer| client.known.round_trip(*peer));
 
         let request = Request::TopicSettings(topics.clone());
@@ -475,8 +477,8 @@ impl<N: Network> StepSender<N> {
     /// Returns the throttled ones of these topics if a broker in `moves` has a lower rate than at
     /// the last reading. A topic only names the throttled replicas, and the brokers have the rates.
     ///
-    /// Without a throttled topic, this asks no broker. One that does not answer in time counts with
-    /// its last rate.
+    /// Without a throttled topic, this asks no broker. One that does not respond in time counts
+    /// with its last rate.
     async fn read_rates_again(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -494,7 +496,7 @@ impl<N: Network> StepSender<N> {
             .iter()
             .flat_map(|moved| moved.new_replicas.iter().copied())
             .collect();
-        followers.retain(|id| client.known.answers(*id) && !client.known.lags(*id, now));
+        followers.retain(|id| client.known.responds(*id) && !client.known.lags(*id, now));
 
         let reads = followers
             .into_iter()
@@ -553,7 +555,7 @@ impl<N: Network> StepSender<N> {
     }
 
     /// Reads the partitions again from brokers that do not lose them, and remembers which brokers
-    /// have answered.
+    /// have responded.
     pub(super) async fn reread_partitions(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -563,7 +565,7 @@ impl<N: Network> StepSender<N> {
         merge(&self.read_again(topics, preference, lease).await?)
     }
 
-    /// Returns the answers of the brokers.
+    /// Returns the responses of the brokers.
     async fn read_again(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -573,8 +575,8 @@ impl<N: Network> StepSender<N> {
         let within = self.remaining(lease)?;
 
         // A broker that is cut off from the controllers returns old data. Ask two brokers and
-        // believe the newer answer.
-        let answers = self
+        // believe the newer response.
+        let responses = self
             .read_metadata(
                 &preference.excluded,
                 topics,
@@ -586,8 +588,11 @@ impl<N: Network> StepSender<N> {
         // If the brokers have used up the time, the record must not blame the controller.
         self.remaining(lease)?;
 
-        preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
-        Ok(answers.into_iter().map(|(_, metadata)| metadata).collect())
+        preference.responsive = responses.iter().map(|(peer, _)| *peer).collect();
+        Ok(responses
+            .into_iter()
+            .map(|(_, metadata)| metadata)
+            .collect())
     }
 
     pub(super) async fn ongoing_reassignments(
@@ -601,11 +606,11 @@ impl<N: Network> StepSender<N> {
 
     /// Returns a broker that reaches the active controller, and the reassignments in progress.
     ///
-    /// A broker that is cut off from the controllers still answers `Metadata`. It would keep a
+    /// A broker that is cut off from the controllers still responds to `Metadata`. It would keep a
     /// change for up to a minute, and pass it on when the cluster is in another state (decision
-    /// 12). The list of reassignments takes the same way as a change, so an answer proves that this
-    /// way has just worked. It can still break before the change is sent. The step then has no
-    /// answer, and the leader reads the result back (decision 5).
+    /// 12). The list of reassignments takes the same way as a change, so a response proves that
+    /// this way has just worked. It can still break before the change is sent. The step then has no
+    /// response, and the leader reads the result back (decision 5).
     pub(super) async fn find_forwarder(
         &self,
         preference: &mut PeerPreference,
@@ -616,7 +621,7 @@ impl<N: Network> StepSender<N> {
             _ => None,
         };
         let (forwarder, reassignments) = self
-            .first_answer(preference, &Request::ListReassignments, read, lease)
+            .first_response(preference, &Request::ListReassignments, read, lease)
             .await?;
 
         self.client
@@ -648,7 +653,7 @@ impl<N: Network> StepSender<N> {
             _ => None,
         };
         let (peer, is_unregistered) = self
-            .first_answer(&preference, &Request::DescribeCluster, read, lease)
+            .first_response(&preference, &Request::DescribeCluster, read, lease)
             .await?;
         if is_unregistered {
             return Ok(step_status(&[], &[]));
@@ -688,10 +693,10 @@ impl<N: Network> StepSender<N> {
         match error.cause {
             Cause::ConnectionRefused
             | Cause::ConnectTimedOut
-            | Cause::NoAnswer(_)
+            | Cause::NoResponse(_)
             | Cause::Closed
             | Cause::Other(ProbeError::ClosedEarly | ProbeError::NoRoute) => Ok(()),
-            // The broker has answered, for example by refusing the login, or this node has a
+            // The broker has responded, for example by refusing the login, or this node has a
             // problem of its own (invariant 5).
             Cause::Kafka(_) | Cause::Other(_) => Err(ApplyError::MayBeAlive(error.message)),
         }
@@ -706,7 +711,7 @@ impl<N: Network> StepSender<N> {
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
         match self.send(request, preference, lease).await? {
             Reply::PartitionResults(results) => refusals(results),
-            other => Err(ApplyError::Unanswered(format!(
+            other => Err(ApplyError::NoResponse(format!(
                 "unexpected reply {other:?}"
             ))),
         }
@@ -769,7 +774,7 @@ impl<N: Network> StepSender<N> {
                 }
                 _ => {
                     self.selector().timed_out(&peer);
-                    return Err(ApplyError::Unanswered(error.message));
+                    return Err(ApplyError::NoResponse(error.message));
                 }
             }
         }
@@ -791,7 +796,7 @@ impl<N: Network> StepSender<N> {
         let mut peers = self.brokers(excluded);
         peers.sort_by_cached_key(|peer| {
             (
-                !known.answers(*peer),
+                !known.responds(*peer),
                 known.lags(*peer, now),
                 known.round_trip(*peer),
             )
@@ -799,9 +804,9 @@ impl<N: Network> StepSender<N> {
         peers.into_iter().take(METADATA_SOURCES_MAX).collect()
     }
 
-    /// Asks several brokers at the same time. Returns the first `count` answers.
+    /// Asks several brokers at the same time. Returns the first `count` responses.
     ///
-    /// The first answer may take all of `within`. The others must arrive soon after it, or before
+    /// The first response may take all of `within`. The others must arrive soon after it, or before
     /// `others_within` has passed since the start.
     async fn read_metadata(
         &self,
@@ -818,28 +823,28 @@ impl<N: Network> StepSender<N> {
             .map(|peer| self.read_metadata_from(peer, topics, within))
             .collect();
 
-        let mut answers = Vec::new();
-        // Brokers whose disks hang answer from old metadata, and can be the fastest.
+        let mut responses = Vec::new();
+        // Brokers whose disks hang respond from old metadata, and can be the fastest.
         let lags = |(broker, _): &(BrokerId, _)| {
             self.client.known.lags(*broker, self.client.network.now())
         };
-        while answers.len() < count || answers.iter().all(lags) {
-            let next = if answers.is_empty() {
+        while responses.len() < count || responses.iter().all(lags) {
+            let next = if responses.is_empty() {
                 requests.next().await
             } else {
                 let left = others_until.since(self.client.network.now());
                 let limit = left.max(SECOND_REPLY_WITHIN);
                 self.client.within(limit, requests.next()).await.flatten()
             };
-            let Some(answer) = next else {
+            let Some(response) = next else {
                 break;
             };
-            answers.extend(answer);
+            responses.extend(response);
         }
 
-        answers.sort_by_key(lags);
-        answers.truncate(count);
-        answers
+        responses.sort_by_key(lags);
+        responses.truncate(count);
+        responses
     }
 
     async fn read_metadata_from(
@@ -860,9 +865,9 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Returns the first answer that `read` accepts. Asks the brokers that have just answered at
+    /// Returns the first response that `read` accepts. Asks the brokers that have just responded at
     /// once, and soon all others.
-    pub(super) async fn first_answer<T: Send>(
+    pub(super) async fn first_response<T: Send>(
         &self,
         preference: &PeerPreference,
         request: &Request,
@@ -870,15 +875,15 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
     ) -> Result<(Responder<N::Connection>, T), ApplyError> {
         let within = self.remaining(lease)?;
-        let mut answers: FuturesUnordered<_> = self
+        let mut responses: FuturesUnordered<_> = self
             .brokers(&preference.excluded)
             .into_iter()
             .map(|broker| self.ask_hedged(broker, preference, request, within, lease))
             .collect();
 
         let first = async move {
-            while let Some(answer) = answers.next().await {
-                if let Some((responder, reply)) = answer
+            while let Some(response) = responses.next().await {
+                if let Some((responder, reply)) = response
                     && let Some(found) = read(reply)
                 {
                     return Some((responder, found));
@@ -889,11 +894,11 @@ impl<N: Network> StepSender<N> {
 
         let found = self.client.within(within, first).await.flatten();
         found.ok_or_else(|| {
-            ApplyError::Unreachable(format!("no broker answered {request:?} in time"))
+            ApplyError::Unreachable(format!("no broker responded to {request:?} in time"))
         })
     }
 
-    /// Asks one broker. Waits briefly before that if only other brokers have just answered.
+    /// Asks one broker. Waits briefly before that if only other brokers have just responded.
     async fn ask_hedged(
         &self,
         broker: BrokerId,
@@ -913,7 +918,7 @@ impl<N: Network> StepSender<N> {
             .await
             .ok()?;
         // A timeout would close the connection, and the next attempt would be too late again. This
-        // request changes nothing, so its answer may come after the step has stopped waiting.
+        // request changes nothing, so its response may come after the step has stopped waiting.
         let within = self.remaining(lease).ok()?.max(READ_BACK_TIMEOUT);
         let reply = network
             .call(&connection, request.clone(), within)
@@ -948,17 +953,17 @@ fn is_slow(round_trip: Duration) -> bool {
     round_trip >= HEDGE_AFTER
 }
 
-fn merge(answers: &[Arc<ClusterMetadata>]) -> Result<Arc<ClusterMetadata>, ApplyError> {
-    ClusterMetadata::merge_answers(answers.iter().cloned()).ok_or_else(|| {
+fn merge(responses: &[Arc<ClusterMetadata>]) -> Result<Arc<ClusterMetadata>, ApplyError> {
+    ClusterMetadata::merge_responses(responses.iter().cloned()).ok_or_else(|| {
         ApplyError::Unreachable("no broker returned its metadata in time".to_owned())
     })
 }
 
-/// Returns whether the answers show exactly one list of replicas for a partition.
-fn agree_on_replicas(answers: &[Arc<ClusterMetadata>], id: PartitionId) -> bool {
-    let lists: BTreeSet<_> = answers
+/// Returns whether the responses show exactly one list of replicas for a partition.
+fn agree_on_replicas(responses: &[Arc<ClusterMetadata>], id: PartitionId) -> bool {
+    let lists: BTreeSet<_> = responses
         .iter()
-        .filter_map(|answer| answer.partitions.get(&id))
+        .filter_map(|response| response.partitions.get(&id))
         .map(|partition| &partition.replicas)
         .collect();
     lists.len() == 1
@@ -1006,7 +1011,7 @@ pub(super) fn refusals(
             Some(ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress) => {}
             Some(ResponseError::RequestTimedOut) => {
                 let message = "the request timed out inside Kafka".to_owned();
-                return Err(ApplyError::Unanswered(message));
+                return Err(ApplyError::NoResponse(message));
             }
             Some(code) => refused.push((refusal_from(code), id)),
         }
@@ -1037,8 +1042,8 @@ pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
 /// step must not count as "nothing sent".
 pub(super) fn after_reorder(error: ApplyError) -> ApplyError {
     match error {
-        ApplyError::Unanswered(_) => error,
-        error => ApplyError::Unanswered(format!(
+        ApplyError::NoResponse(_) => error,
+        error => ApplyError::NoResponse(format!(
             "replicas were reordered, but no leader was elected: {error}"
         )),
     }
@@ -1055,18 +1060,18 @@ mod tests {
             ApplyError::Unreachable("no route".to_owned()),
             ApplyError::Refused(StepRefusal::Denied, "denied".to_owned()),
             ApplyError::Stale(StepRefusal::Stale),
-            ApplyError::Unanswered("silence".to_owned()),
+            ApplyError::NoResponse("silence".to_owned()),
             ApplyError::Deposed(Term(3)),
         ] {
             assert!(
-                matches!(after_reorder(error.clone()), ApplyError::Unanswered(_)),
+                matches!(after_reorder(error.clone()), ApplyError::NoResponse(_)),
                 "{error:?}"
             );
         }
     }
 
     #[test]
-    fn timeout_inside_kafka_counts_as_unanswered() {
+    fn timeout_inside_kafka_counts_as_no_response() {
         let id = PartitionId {
             topic: TopicId([1; 16]),
             number: 0,
@@ -1074,7 +1079,7 @@ mod tests {
         let result = |error| refusals([(id, error)].into());
         assert!(matches!(
             result(Some(ResponseError::RequestTimedOut)),
-            Err(ApplyError::Unanswered(_))
+            Err(ApplyError::NoResponse(_))
         ));
 
         assert_eq!(result(None), Ok(Vec::new()));

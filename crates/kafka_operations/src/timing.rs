@@ -6,16 +6,16 @@ use std::time::Duration;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, PING_INTERVAL, ProbeError};
 
-/// How often each probe runs, and how long it waits for an answer.
+/// How often each probe runs, and how long it waits for a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PollIntervals {
     /// Between two pings of a broker.
     pub ping: Duration,
     /// After this silence, a second connection is tried: 1.5 ping intervals.
     pub late_after: Duration,
-    /// How long a new connection waits until the broker accepts it, and for its first answer.
+    /// How long a new connection waits until the broker accepts it, and for its first response.
     pub connect_timeout: Duration,
-    /// After this time without an answer to a ping, the connection is closed. If it were shorter
+    /// After this time without a response to a ping, the connection is closed. If it were shorter
     /// than the silence after which a broker counts as failed, slow brokers would look dead.
     pub ping_timeout: Duration,
     /// Between two attempts to reconnect after a connection has closed.
@@ -54,7 +54,7 @@ impl Default for PollIntervals {
     }
 }
 
-/// Number of partitions in one answer to `DescribeTopicPartitions`. This is also the broker's
+/// Number of partitions in one response to `DescribeTopicPartitions`. This is also the broker's
 /// default limit.
 pub const PARTITIONS_PER_PAGE: usize = 2_000;
 
@@ -68,7 +68,7 @@ impl PollIntervals {
     /// Returns the time until the next regular metadata request, after one for this many
     /// partitions.
     ///
-    /// It grows with the number of partitions, because an answer for 200,000 partitions has
+    /// It grows with the number of partitions, because a response for 200,000 partitions has
     /// megabytes.
     pub fn next_metadata(&self, partitions: usize) -> Duration {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
@@ -81,7 +81,7 @@ impl PollIntervals {
     /// Returns the time until the next request for reassignments, settings or log directories,
     /// after one that ended with this error.
     ///
-    /// A request without an answer is repeated soon. Otherwise, a failover would not know a new
+    /// A request without a response is repeated soon. Otherwise, a failover would not know a new
     /// throttle, and `status` would call a recovered broker unavailable.
     pub fn next_background(&self, error: Option<ProbeError>) -> Duration {
         if error.is_none_or(ProbeError::is_refusal) {
@@ -161,13 +161,13 @@ pub const OPEN_REQUEST_MAX: Duration = Duration::from_mins(30);
 /// even when Tanist no longer waits.
 pub const CANCEL_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 
-/// After this time without an answer, another broker is asked too. A healthy one needs 5 to 8 ms.
+/// After this time without a response, another broker is asked too. A healthy one needs 5 to 8 ms.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(60);
 
 /// How many brokers are asked at once. For each partition, the higher leader epoch counts.
 pub const BROKERS_PER_QUERY: usize = 2;
 
-/// How long the first answer waits for the second.
+/// How long the first response waits for the second.
 pub const SECOND_REPLY_WITHIN: Duration = Duration::from_millis(100);
 
 /// How many quick attempts to reconnect follow a closed connection, unless two are refused before.
@@ -182,11 +182,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unanswered_background_request_is_repeated_soon() {
+    fn background_request_without_response_is_repeated_soon() {
         let intervals = PollIntervals::default();
         for error in [
             ProbeError::NotTried,
-            ProbeError::NoAnswer,
+            ProbeError::NoResponse,
             ProbeError::ClosedEarly,
             ProbeError::NoRoute,
         ] {

@@ -157,7 +157,8 @@ fn read_options(arguments: &Arguments, out: &mut impl Write) -> anyhow::Result<O
     );
     ensure!(
         settings.get("acks").is_none_or(|acks| acks != "0"),
-        "cannot measure with acks=0, because Kafka then answers no write: set acks=1 or acks=all"
+        "cannot measure with acks=0, because Kafka then responds to no write: set acks=1 or \
+         acks=all"
     );
 
     if arguments.client == Library::Java {

@@ -32,7 +32,7 @@ pub struct Progress {
 impl Progress {
     pub(crate) fn reason(&self) -> String {
         let error = self.fatal.as_deref().or(self.last_error.as_deref());
-        error.unwrap_or("no answer").to_owned()
+        error.unwrap_or("no response").to_owned()
     }
 
     pub(crate) fn note_error(&mut self, error: &KafkaError, reason: &str) {

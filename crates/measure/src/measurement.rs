@@ -63,7 +63,7 @@ pub struct Report {
     pub pauses: BTreeMap<Activity, Pause>,
     /// Records of the plain producer that Kafka has acknowledged.
     pub acknowledged: usize,
-    /// Its records that have failed, or still had no answer at the end.
+    /// Its records that have failed, or still had no response at the end.
     pub unacknowledged: usize,
     /// An error means that it is not known whether records were lost.
     pub losses: Result<Losses, MeasureError>,

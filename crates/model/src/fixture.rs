@@ -472,14 +472,14 @@ fn outcome() -> Outcome {
             mark(FailoverStage::Confirmed, 31_400),
             mark(FailoverStage::Committed, 34_900),
             mark(FailoverStage::Sent(1), 35_100),
-            mark(FailoverStage::Answered(1), 61_000),
+            mark(FailoverStage::Responded(1), 61_000),
             mark(FailoverStage::Verified, 210_750),
         ],
     }
 }
 
 impl BrokerView {
-    /// Returns a broker that has not answered any node for this long.
+    /// Returns a broker that has not responded to any node for this long.
     pub fn silent(id: BrokerId, unchanged_for: Duration) -> Self {
         let seen = ObservationView {
             reachability: Reachability::Refused,

@@ -64,7 +64,7 @@ impl Monitor {
 
     /// Answers the requests that [`RequestBody::rule`] leaves to the leader's monitor.
     ///
-    /// `status` says what Tanist is doing and which brokers do not answer. A restart check needs
+    /// `status` says what Tanist is doing and which brokers do not respond. A restart check needs
     /// metadata from after `asked_at`.
     pub fn answer(
         &self,

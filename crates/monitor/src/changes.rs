@@ -141,7 +141,7 @@ mod tests {
                 Fact::Unavailable {
                     broker: None,
                     probe: ProbeKind::Metadata,
-                    error: ProbeError::NoAnswer,
+                    error: ProbeError::NoResponse,
                 }
             } else {
                 Fact::ClusterMetadata(metadata_reading(&format!("{BROKERS}{text}"), at))

@@ -65,7 +65,7 @@ fn partition(fenced: BTreeSet<i32>) -> impl Strategy<Value = String> {
     )
 }
 
-/// Returns a cluster, and the brokers that do not answer although Kafka has not noticed it.
+/// Returns a cluster, and the brokers that do not respond although Kafka has not noticed it.
 fn cluster() -> impl Strategy<Value = (String, BTreeSet<i32>)> {
     let some_brokers = || proptest::collection::btree_set(1..=BROKERS, 0..=2_usize);
     (some_brokers(), some_brokers()).prop_flat_map(|(fenced, silent)| {

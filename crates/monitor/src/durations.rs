@@ -59,7 +59,7 @@ pub enum FailoverPhase {
     Agree,
     /// Until two nodes have stored the plan.
     Commit,
-    /// Until Kafka has answered the last request.
+    /// Until Kafka has responded to the last request.
     Act,
     /// Until brokers show the new leaders.
     Verify,
@@ -87,7 +87,7 @@ pub(super) fn add_phases(
         ),
         (
             FailoverPhase::Act,
-            last(|stage| matches!(stage, FailoverStage::Answered(_))),
+            last(|stage| matches!(stage, FailoverStage::Responded(_))),
         ),
         (
             FailoverPhase::Verify,

@@ -73,7 +73,7 @@ pub struct GroupsReading {
     pub denied: usize,
     /// The brokers that have not listed their groups.
     pub silent_brokers: BTreeSet<BrokerId>,
-    /// Lacks the partitions whose leader did not answer.
+    /// Lacks the partitions whose leader did not respond.
     pub logs: BTreeMap<PartitionId, LogRange>,
 }
 
@@ -113,9 +113,9 @@ pub struct LogRange {
 /// from then on.
 pub type TimeQuestions = BTreeMap<PartitionId, u64>;
 
-/// The offset and the time of that record, or `None` if there is none. Partitions without an answer
-/// are missing.
-pub type TimeAnswers = BTreeMap<PartitionId, Option<(Offset, u64)>>;
+/// The offset and the time of that record, or `None` if there is none. Partitions without a
+/// response are missing.
+pub type TimeResponses = BTreeMap<PartitionId, Option<(Offset, u64)>>;
 
 /// What the node knows about the cluster apart from the groups.
 #[derive(Debug, Clone, Default)]
@@ -174,8 +174,8 @@ impl Monitor {
     }
 }
 
-/// Pass each reading to [`Self::note_logs`], then Kafka's answers to [`Self::note_past`] while that
-/// has questions, and then the reading to [`Self::report`].
+/// Pass each reading to [`Self::note_logs`], then Kafka's responses to [`Self::note_past`] while
+/// that has questions, and then the reading to [`Self::report`].
 #[derive(Debug, Default)]
 pub struct GroupMonitor {
     now: Timestamp,
@@ -183,7 +183,7 @@ pub struct GroupMonitor {
     logs: BTreeMap<PartitionId, LeaderLog>,
     /// The offsets whose times are being searched.
     searches: BTreeMap<PartitionId, Offset>,
-    /// The partitions whose search has had an answer, but has not found the time yet. No second
+    /// The partitions whose search has had a response, but has not found the time yet. No second
     /// search begins for them.
     already_searched: BTreeSet<PartitionId>,
     pings: Pings,
@@ -265,8 +265,8 @@ impl GroupMonitor {
         self.questions()
     }
 
-    /// Notes the answers to the last questions, and returns the next ones.
-    pub fn note_past(&mut self, answers: &TimeAnswers) -> TimeQuestions {
+    /// Notes the responses to the last questions, and returns the next ones.
+    pub fn note_past(&mut self, responses: &TimeResponses) -> TimeQuestions {
         let Self {
             now,
             logs,
@@ -275,7 +275,7 @@ impl GroupMonitor {
             ..
         } = self;
         searches.retain(|id, offset| {
-            let Some((log, next_record)) = logs.get_mut(id).zip(answers.get(id)) else {
+            let Some((log, next_record)) = logs.get_mut(id).zip(responses.get(id)) else {
                 return false;
             };
             already_searched.insert(*id);

@@ -116,7 +116,7 @@ impl Monitor {
         at_risk
     }
 
-    /// Returns what clients feel now, the worst first. `status` says which brokers do not answer,
+    /// Returns what clients feel now, the worst first. `status` says which brokers do not respond,
     /// and since when.
     pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
         let Some(metadata) = self.readings.metadata() else {
@@ -250,7 +250,7 @@ impl Monitor {
 }
 
 /// Returns for how long a broker has not served clients. A disk that hangs stops writes before the
-/// broker stops to answer.
+/// broker stops responding.
 fn trouble_time(broker: &BrokerView, status: &StatusView) -> Option<Duration> {
     let incident = status
         .incidents

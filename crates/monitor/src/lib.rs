@@ -83,7 +83,7 @@ impl Monitor {
             Fact::Reassignments { .. } => self.reassignments.note(&self.readings, observation.at),
             Fact::Ping {
                 broker,
-                outcome: PingOutcome::Answered { rtt } | PingOutcome::Throttled { rtt, .. },
+                outcome: PingOutcome::Responded { rtt } | PingOutcome::Throttled { rtt, .. },
                 ..
             } => {
                 self.response_times.entry(*broker).or_default().add(*rtt);

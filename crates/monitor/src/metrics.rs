@@ -39,9 +39,9 @@ pub struct ClusterMetrics {
     pub metadata_age: Duration,
     /// The same for a reading of all leaders and ISRs.
     pub partitions_age: Duration,
-    /// Whether Kafka's controller answers through a broker. `None` if this node cannot tell.
+    /// Whether Kafka's controller responds through a broker. `None` if this node cannot tell.
     pub reaches_controller: Option<bool>,
-    /// Controllers that do not follow the active one. `None` if that one does not answer.
+    /// Controllers that do not follow the active one. `None` if that one does not respond.
     pub controllers_behind: Option<usize>,
 }
 
@@ -209,13 +209,13 @@ impl Monitor {
             .collect()
     }
 
-    /// The brokers answer metadata requests even if the controllers have lost their majority.
+    /// The brokers respond to metadata requests even if the controllers have lost their majority.
     fn reaches_controller(&self, now: Timestamp) -> Option<bool> {
         let recent = |at: Timestamp| now.since(at) <= CONTROLLER_AGE_MAX;
         if self.readings.controller.is_some_and(|(_, at)| recent(at)) {
             return Some(true);
         }
         let (since, error) = self.readings.probe_errors.get(&ProbeKind::Quorum)?;
-        (*error == ProbeError::NoAnswer && !recent(*since)).then_some(false)
+        (*error == ProbeError::NoResponse && !recent(*since)).then_some(false)
     }
 }

@@ -19,8 +19,8 @@ use tanist_model::change::restart::{
 use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::query::RestartCheck;
 
-/// Tanist asks the active controller several times a second. An older answer says nothing about the
-/// controllers now.
+/// Tanist asks the active controller several times a second. An older response says nothing about
+/// the controllers now.
 const CONTROLLER_READING_AGE_MAX: Duration = Duration::from_secs(2);
 
 impl Monitor {

@@ -28,7 +28,7 @@ const TRACKED_MAX: usize = 10_000;
 const RATES_AGE_MAX: Duration = LOG_DIRS_INTERVAL_MAX.saturating_add(Duration::from_secs(30));
 
 const BROKER_MEASURES: [Measure; 3] = [
-    Measure::AnswerMicroseconds,
+    Measure::ResponseMicroseconds,
     Measure::Leaders,
     Measure::ReplicaLagSeconds,
 ];
@@ -77,12 +77,12 @@ impl Monitor {
             std::mem::replace(&mut self.trends.response_times, self.response_times.clone());
         let is_current = view.metadata_age <= METADATA_AGE_MAX;
         let brokers = view.brokers.iter().map(|broker| {
-            let answer_time = self
+            let response_time = self
                 .response_times
                 .get(&broker.id)
                 .and_then(|all| all.mean_since(before.get(&broker.id)));
             let values = [
-                answer_time.and_then(|time| u64::try_from(time.as_micros()).ok()),
+                response_time.and_then(|time| u64::try_from(time.as_micros()).ok()),
                 is_current.then_some(broker.partitions_led.into()),
                 broker.lag.map(|lag| lag.time.as_secs()),
             ];

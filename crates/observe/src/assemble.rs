@@ -132,11 +132,11 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
 
         // The readings are this node's own, and it may have lost the leader before the others.
         let own_report = snapshot.reports.get(&snapshot.taken_by);
-        let answered_at = own_report
+        let responded_at = own_report
             .and_then(|own| own.report.brokers.get(&leader)?.last_success_sent_ago)
             .map(|ago| inputs.now.minus(ago))
             .unwrap_or_default();
-        let has_unread_writes = readings.has_unread_writes(leader, answered_at);
+        let has_unread_writes = readings.has_unread_writes(leader, responded_at);
 
         // On large brokers, idle partitions take turns. One that was not read in the last round
         // before a pause may have got a burst since.
@@ -166,7 +166,7 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
             let excess_of_best = followers
                 .map(|&follower| {
                     let gap = snapshot.gaps.get(id, follower).unwrap_or_default();
-                    readings.likely_excess_records(id, leader, follower, gap, answered_at)
+                    readings.likely_excess_records(id, leader, follower, gap, responded_at)
                 })
                 .min()
                 .unwrap_or(0);
@@ -389,7 +389,7 @@ fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
         .collect()
 }
 
-/// Returns the brokers that may not have opened their client ports yet. A broker that has answered
+/// Returns the brokers that may not have opened their client ports yet. A broker that has responded
 /// has opened them: if it refuses connections now, it has stopped again.
 fn just_unfenced(
     snapshot: &Snapshot,
@@ -404,8 +404,8 @@ fn just_unfenced(
             continue;
         }
 
-        let last_answer = votes::last_success_sent_ago(broker, snapshot, policy);
-        if last_answer.is_none_or(|ago| ago > unfenced_ago) {
+        let last_response = votes::last_success_sent_ago(broker, snapshot, policy);
+        if last_response.is_none_or(|ago| ago > unfenced_ago) {
             brokers.insert(broker);
         }
     }
@@ -443,7 +443,7 @@ fn missing(
         missing.insert(MissingData::ClusterMetadata);
     }
 
-    let answered: BTreeSet<BrokerId> = snapshot.log_end_offsets.brokers().collect();
+    let responded: BTreeSet<BrokerId> = snapshot.log_end_offsets.brokers().collect();
     for broker in snapshot.metadata.brokers.keys() {
         let holds = snapshot
             .loads
@@ -456,7 +456,7 @@ fn missing(
             .is_some_and(|known| {
                 known.was_empty_since(inputs.now.minus(LOG_END_OFFSET_INTERVAL + COPIED_WITHIN))
             });
-        if holds && !answered.contains(broker) && !awaits_first_round {
+        if holds && !responded.contains(broker) && !awaits_first_round {
             missing.insert(MissingData::LogEndOffsets(*broker));
         }
     }
@@ -469,10 +469,13 @@ fn missing(
     let probe_errors = &inputs.readings.probe_errors;
     if snapshot.controller.is_none() {
         missing.insert(MissingData::Controller);
-        // DescribeQuorum names the active controller. If no answer does, this node cannot read the
-        // metadata lag either.
+        // DescribeQuorum names the active controller. If no response does, this node cannot read
+        // the metadata lag either.
         if !probe_errors.contains_key(&ProbeKind::Quorum) {
-            missing.insert(MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer));
+            missing.insert(MissingData::Probe(
+                ProbeKind::Quorum,
+                ProbeError::NoResponse,
+            ));
         }
     }
 

@@ -4,10 +4,10 @@
 //! that has just fallen behind looks healthy in them. So Tanist's leader asks all followers at once
 //! at the first sign of a failure, while the nodes still vote (decision 4).
 //!
-//! A leader that still answers is asked too, for all its partitions. Since its last regular
+//! A leader that still responds is asked too, for all its partitions. Since its last regular
 //! reading, producers with acks=1 may have added records that a failover would delete.
 //!
-//! The answers are kept apart from the regular readings, and stay as they are while the failure
+//! The responses are kept apart from the regular readings, and stay as they are while the failure
 //! lasts. Otherwise each regular reading could change a plan that waits for an approval.
 
 use std::cmp::Reverse;
@@ -33,16 +33,16 @@ use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::kafka::per_replica::PerReplica;
 
 /// A failover waits for a follower for this many of its usual round trips, and for
-/// [`ANSWER_MARGIN`].
+/// [`RESPONSE_MARGIN`].
 const ROUND_TRIPS_MAX: u32 = 3;
 
 /// A broker is busier than usual when another one has just died.
-const ANSWER_MARGIN: Duration = Duration::from_millis(100);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
 
 /// The margin if no older log end offset can stand in. A follower without one, as in a new topic,
 /// cannot lead at all. A leader's older log end offset may lack a burst. In this time, a broker can
-/// answer for about 20,000 partitions.
-const NEEDED_ANSWER_MARGIN: Duration = Duration::from_millis(400);
+/// respond for about 20,000 partitions.
+const NEEDED_RESPONSE_MARGIN: Duration = Duration::from_millis(400);
 
 /// No failover waits longer, however slow the followers are, and however many reads follow each
 /// other.
@@ -63,8 +63,8 @@ pub struct FreshLogEndOffsets {
     deadlines: BTreeMap<(u64, BrokerId), Timestamp>,
     waiting_since: Option<Timestamp>,
     last_read: u64,
-    /// All answers in the form of a snapshot. `None` if they have changed since the last one.
-    answers: Option<PerReplica<LogEndOffset>>,
+    /// All responses in the form of a snapshot. `None` if they have changed since the last one.
+    responses: Option<PerReplica<LogEndOffset>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -85,8 +85,8 @@ struct AskedPartition {
 }
 
 impl FreshLogEndOffsets {
-    /// Returns the reads that this snapshot makes necessary, and forgets the answers about brokers
-    /// that work again or lead nothing.
+    /// Returns the reads that this snapshot makes necessary, and forgets the responses about
+    /// brokers that work again or lead nothing.
     pub fn probe_missing_log_end_offsets(
         &mut self,
         now: Timestamp,
@@ -105,15 +105,15 @@ impl FreshLogEndOffsets {
         }
 
         self.metadata = Arc::clone(&snapshot.metadata);
-        self.answers = None;
+        self.responses = None;
         self.partitions.retain(|_, asked| {
             self.leaders.contains_key(&asked.leader) && !to_read.contains(&asked.leader)
         });
 
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
         let mut probes = Vec::new();
-        let answering = self.answering_leaders(snapshot, policy);
-        for (follower, partitions) in self.add_missing_partitions(&answering) {
+        let responding = self.responding_leaders(snapshot, policy);
+        for (follower, partitions) in self.add_missing_partitions(&responding) {
             if unreachable.contains(&follower) {
                 continue;
             }
@@ -121,17 +121,17 @@ impl FreshLogEndOffsets {
             let has_older_ends = partitions
                 .iter()
                 .all(|id| snapshot.log_end_offsets.get(id, follower).is_some());
-            let margin = if has_older_ends && !answering.contains(&follower) {
-                ANSWER_MARGIN
+            let margin = if has_older_ends && !responding.contains(&follower) {
+                RESPONSE_MARGIN
             } else {
-                NEEDED_ANSWER_MARGIN
+                NEEDED_RESPONSE_MARGIN
             };
             let timeout = tracker.usual_response_time(follower) * ROUND_TRIPS_MAX + margin;
             self.deadlines
                 .insert((self.last_read, follower), now.plus(timeout));
 
-            // The guard compares all logs of a leader that answers with those of its followers.
-            let requests = if answering.is_empty() {
+            // The guard compares all logs of a leader that responds with those of its followers.
+            let requests = if responding.is_empty() {
                 busy_partitions_first(partitions, follower, snapshot, policy)
             } else {
                 vec![partitions]
@@ -146,7 +146,7 @@ impl FreshLogEndOffsets {
     }
 
     /// Returns the failing leaders with a gray failure.
-    fn answering_leaders(&self, snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
+    fn responding_leaders(&self, snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
         let mut leaders: BTreeSet<BrokerId> = self.leaders.keys().copied().collect();
         leaders.retain(|leader| {
             broker_observations(*leader, snapshot, policy).any(|seen| seen.gray_failure.is_some())
@@ -191,10 +191,10 @@ impl FreshLogEndOffsets {
     }
 
     /// Begins a read of the partitions that failing brokers lead, and that were not asked for yet.
-    /// Returns them by in-sync follower, and by leader if that is `answering`.
+    /// Returns them by in-sync follower, and by leader if that is `responding`.
     fn add_missing_partitions(
         &mut self,
-        answering: &BTreeSet<BrokerId>,
+        responding: &BTreeSet<BrokerId>,
     ) -> BTreeMap<BrokerId, Vec<PartitionId>> {
         self.last_read += 1;
 
@@ -216,7 +216,7 @@ impl FreshLogEndOffsets {
             };
             self.partitions.insert(*id, asked);
             for &member in &partition.isr {
-                if member != leader || answering.contains(&leader) {
+                if member != leader || responding.contains(&leader) {
                     by_follower.entry(member).or_default().push(*id);
                 }
             }
@@ -224,7 +224,7 @@ impl FreshLogEndOffsets {
         by_follower
     }
 
-    /// Stores an answer. Returns whether a failover has waited for it.
+    /// Stores a response. Returns whether a failover has waited for it.
     pub fn note(&mut self, reading: &FreshLogEndOffsetsReading) -> bool {
         for (id, end) in &reading.log_end_offsets {
             if let Some(asked) = self.partitions.get_mut(id)
@@ -232,7 +232,7 @@ impl FreshLogEndOffsets {
                 && asked.leader != reading.follower
             {
                 asked.ends.insert(reading.follower, *end);
-                self.answers = None;
+                self.responses = None;
             }
         }
 
@@ -240,7 +240,7 @@ impl FreshLogEndOffsets {
         self.waiting_since.is_some() && self.deadlines.is_empty()
     }
 
-    /// Returns whether a failure is confirmed, and a follower that could lead is about to answer.
+    /// Returns whether a failure is confirmed, and a follower that could lead is about to respond.
     /// Call it after [`Self::probe_missing_log_end_offsets`], with the same snapshot.
     pub fn awaits_log_end_offsets(
         &mut self,
@@ -254,10 +254,10 @@ impl FreshLogEndOffsets {
             .filter(|(_, leader)| leader.finding.is_some())
             .map(|(broker, _)| *broker)
             .collect();
-        let answering = self.answering_leaders(snapshot, policy);
+        let responding = self.responding_leaders(snapshot, policy);
         self.deadlines.retain(|(_, asked), deadline| {
             let could_lead = ineligible_broker(*asked, &failed, snapshot, policy).is_none();
-            now < *deadline && (could_lead || answering.contains(asked))
+            now < *deadline && (could_lead || responding.contains(asked))
         });
 
         let since = self.waiting_since.take().unwrap_or(now);
@@ -270,7 +270,7 @@ impl FreshLogEndOffsets {
         self.waiting_since.is_some()
     }
 
-    /// Forgets all reads. Answers that are still on their way belong to none.
+    /// Forgets all reads. Responses that are still on their way belong to none.
     pub fn clear(&mut self) {
         *self = Self {
             last_read: self.last_read,
@@ -281,11 +281,11 @@ impl FreshLogEndOffsets {
     /// Returns the value for [`Snapshot::fresh_log_end_offsets`], for a snapshot with this
     /// metadata.
     ///
-    /// The answers must fit the very first snapshot that shows a new epoch, because that one can
-    /// already get a plan. With answers of the old epoch, no follower would seem to lag.
-    pub fn answers(&mut self, metadata: &Arc<ClusterMetadata>) -> PerReplica<LogEndOffset> {
+    /// The responses must fit the very first snapshot that shows a new epoch, because that one can
+    /// already get a plan. With responses of the old epoch, no follower would seem to lag.
+    pub fn responses(&mut self, metadata: &Arc<ClusterMetadata>) -> PerReplica<LogEndOffset> {
         if !self.partitions.is_empty() && !Arc::ptr_eq(&self.metadata, metadata) {
-            self.answers = None;
+            self.responses = None;
             self.partitions.retain(|id, asked| {
                 let is_recent = self.recent_reads.contains_key(&asked.leader);
                 let partition = metadata.partitions.get(id);
@@ -293,7 +293,7 @@ impl FreshLogEndOffsets {
             });
         }
 
-        let answers = self.answers.get_or_insert_with(|| {
+        let responses = self.responses.get_or_insert_with(|| {
             let mut replicas = Vec::new();
             for (id, asked) in &self.partitions {
                 for (broker, end) in &asked.ends {
@@ -302,7 +302,7 @@ impl FreshLogEndOffsets {
             }
             replicas.into_iter().collect()
         });
-        answers.clone()
+        responses.clone()
     }
 }
 
@@ -311,7 +311,7 @@ impl AskedPartition {
     ///
     /// Kafka also raises the epoch when it removes a replica, as for a cancelled reassignment. A
     /// new read could then reach the followers before that epoch does, so recent and complete
-    /// answers are kept. Older ones are not: the regular readings that show whether the logs have
+    /// responses are kept. Older ones are not: the regular readings that show whether the logs have
     /// grown belong to the old epoch.
     fn follow_epoch(&mut self, partition: &Partition, is_recent: bool) -> bool {
         let rise = partition.leader_epoch.0.saturating_sub(self.leader_epoch.0);

@@ -1,4 +1,4 @@
-//! What one node knows about the cluster, from the answers to its probes.
+//! What one node knows about the cluster, from the responses to its probes.
 //!
 //! [`readings`] keeps the newest metadata, log end offsets and sizes. [`tracker`] follows each
 //! broker, and produces this node's report. [`assemble`] joins the reports of all nodes into the

@@ -186,7 +186,7 @@ impl FreshFailures {
             Some(Some(
                 BrokerTrouble::Down | BrokerTrouble::Unresponsive | BrokerTrouble::CutOff,
             )) => Availability::LeaderUnreachable,
-            // It still answers reads.
+            // It still responds to reads.
             Some(Some(BrokerTrouble::DiskHangs)) => Availability::RefusesWrites,
             Some(None) if !settled.accepts_writes() || self.writes_wait(row, |_| false) => {
                 Availability::RefusesWrites

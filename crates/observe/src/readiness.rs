@@ -49,8 +49,8 @@ fn are_controllers_hidden(snapshot: &Snapshot) -> bool {
         })
 }
 
-/// Returns whether only brokers that are too slow for a plan would answer a node, if this many of
-/// the fastest ones failed.
+/// Returns whether only brokers that are too slow for a plan would respond to a node, if this many
+/// of the fastest ones failed.
 pub fn are_survivors_too_slow(node: NodeId, failures: usize, snapshot: &Snapshot) -> bool {
     let Some(received) = snapshot.reports.get(&node) else {
         return false;
@@ -61,7 +61,7 @@ pub fn are_survivors_too_slow(node: NodeId, failures: usize, snapshot: &Snapshot
         .brokers
         .values()
         .filter(|seen| seen.gray_failure.is_none())
-        .filter(|seen| seen.reachability.answers())
+        .filter(|seen| seen.reachability.responds())
         .partition(|seen| seen.is_too_slow_for_plans);
 
     !slow.is_empty() && fast.len() <= failures
@@ -78,7 +78,7 @@ mod tests {
             (ProbeError::Denied, FailoverObstacle::ControllersHidden),
             (ProbeError::Unsupported, FailoverObstacle::ControllersHidden),
             (
-                ProbeError::NoAnswer,
+                ProbeError::NoResponse,
                 FailoverObstacle::ControllerUnreachable,
             ),
         ] {

@@ -1,6 +1,5 @@
 //! The newest readings of the whole cluster that one node has.
 
-mod answer_times;
 mod copying;
 mod daily_traffic;
 mod disks;
@@ -8,6 +7,7 @@ mod last_isrs;
 mod log_dirs;
 mod log_end_offsets;
 mod lost_records;
+mod response_times;
 mod stuck;
 mod throttles;
 mod unread_leader;
@@ -45,7 +45,6 @@ use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
 use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
 
-pub use self::answer_times::AnswerTimes;
 pub(super) use self::copying::GrayEvidence;
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
@@ -53,6 +52,7 @@ pub use self::last_isrs::LastIsrs;
 pub use self::log_dirs::BrokerLogDirs;
 pub(super) use self::log_end_offsets::ReplicaLogEndOffset;
 pub use self::log_end_offsets::{BrokerLogEndOffsets, IDLE_AFTER};
+pub use self::response_times::ResponseTimes;
 pub(super) use self::waiting_writes::UncopiedRecords;
 pub use self::waiting_writes::WaitingPartition;
 
@@ -110,7 +110,7 @@ pub struct Readings {
     throttle_eased_at: Timestamp,
     /// The brokers that have recently finished a new replica of a throttled topic, and when.
     throttled_copy_at: BTreeMap<BrokerId, Timestamp>,
-    /// The release that each broker ran when it last answered.
+    /// The release that each broker ran when it last responded.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// When this node last saw each broker become active. Brokers that were active from the start
     /// are missing.
@@ -118,7 +118,7 @@ pub struct Readings {
     /// Cluster-wide probes without a result, and since when.
     pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
     pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
-    pub answer_times: AnswerTimes,
+    pub response_times: ResponseTimes,
     /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions
     /// that it leads.
     pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
@@ -198,7 +198,7 @@ impl Readings {
             .map(String::as_str)
     }
 
-    /// Returns the Kafka release of each broker of the cluster that has answered this node.
+    /// Returns the Kafka release of each broker of the cluster that has responded to this node.
     pub fn broker_releases(&self) -> impl Iterator<Item = KafkaRelease> {
         self.metadata()
             .into_iter()
@@ -256,7 +256,7 @@ impl Readings {
             _ => BTreeSet::new(),
         };
 
-        self.answer_times.note(observation);
+        self.response_times.note(observation);
         self.store(observation);
         if !throttled.is_empty() && !throttled.is_subset(&self.tightly_throttled_topics()) {
             self.throttle_eased_at = observation.at;
@@ -312,7 +312,7 @@ impl Readings {
             | Fact::NewConnection { .. }
             | Fact::Forwarded { .. }
             | Fact::FreshLogEndOffsets(_)
-            | Fact::LateAnswer(_)
+            | Fact::LateResponse(_)
             | Fact::LocalHealth(_) => {}
         }
     }
@@ -320,7 +320,7 @@ impl Readings {
     /// Stores new metadata.
     ///
     /// If it is older than the newest metadata, only later elections count. The result must not
-    /// depend on the order in which two brokers answer.
+    /// depend on the order in which two brokers respond.
     pub fn note_metadata(&mut self, reading: &MetadataReading) {
         let (metadata, sources, confirmed_at, scope) = match &self.metadata {
             Some(known) if reading.sent_at < known.confirmed_at => (
@@ -331,7 +331,7 @@ impl Readings {
             ),
             known => {
                 self.probe_errors.remove(&ProbeKind::Metadata);
-                // The answer of a lagging broker must not undo an election that is already known.
+                // The response of a lagging broker must not undo an election that is already known.
                 let completed = match known {
                     Some(known) => reading.metadata.completed_by(&known.metadata),
                     None => Arc::clone(&reading.metadata),

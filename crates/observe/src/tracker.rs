@@ -87,7 +87,7 @@ impl BrokerTracker {
     }
 
     /// Checks anew whether clients write to unreachable brokers. Only Tanist's leader sends these
-    /// probes, so a node that begins to lead has used them up without an answer.
+    /// probes, so a node that begins to lead has used them up without a response.
     pub fn renew_traffic_probes(&mut self) {
         for check in self.traffic_checks.values_mut() {
             check.renew_probes();
@@ -168,7 +168,7 @@ impl BrokerTracker {
             | Fact::BrokerSettings { .. }
             | Fact::LeaderEpochEnds(_)
             | Fact::Release { .. }
-            | Fact::LateAnswer(_)
+            | Fact::LateResponse(_)
             | Fact::Unavailable { .. } => {}
         }
 
@@ -196,7 +196,7 @@ impl BrokerTracker {
         let mut probes = self.probe_client_traffic(now);
         let signs = self.connections.iter().map(|(broker, connection)| {
             let signs = BrokerSigns {
-                answers_since: connection.steady_since(now),
+                responding_since: connection.steady_since(now),
                 metadata_lag: self.metadata_lags.lag_of(*broker, now).state,
             };
             (*broker, signs)
@@ -246,14 +246,14 @@ impl BrokerTracker {
         let local_health = self.local_health.score();
         let connection = connection_entry(&mut self.connections, broker, at);
         match outcome {
-            PingOutcome::Answered { .. } => {
-                connection.answered(at, Some(sent_at), local_health, &self.policy)
+            PingOutcome::Responded { .. } => {
+                connection.responded(at, Some(sent_at), local_health, &self.policy)
             }
             PingOutcome::Throttled { muted_for, .. } => {
-                connection.answered(at, Some(sent_at), local_health, &self.policy);
+                connection.responded(at, Some(sent_at), local_health, &self.policy);
                 connection.throttled(muted_for);
             }
-            PingOutcome::TimedOut { .. } => connection.unanswered(at),
+            PingOutcome::TimedOut { .. } => connection.got_no_response(at),
         }
     }
 
@@ -263,11 +263,11 @@ impl BrokerTracker {
         match event {
             ConnectionEvent::Opened => {
                 connection.note_new_connection(None);
-                connection.answered(at, None, local_health, &self.policy);
+                connection.responded(at, None, local_health, &self.policy);
             }
             ConnectionEvent::Closed => connection.closed(at),
             ConnectionEvent::Refused => connection.refused(at),
-            ConnectionEvent::TimedOut => connection.unanswered(at),
+            ConnectionEvent::TimedOut => connection.got_no_response(at),
         }
     }
 
@@ -283,8 +283,8 @@ impl BrokerTracker {
             .any(|(id, other)| *id != broker && other.steady_since(at).is_some());
 
         let connection = connection_entry(&mut self.connections, broker, at);
-        if error == ProbeError::NoRoute && reaches_others && connection.has_ever_answered() {
-            connection.unanswered(at);
+        if error == ProbeError::NoRoute && reaches_others && connection.has_ever_responded() {
+            connection.got_no_response(at);
         } else if error == ProbeError::ClosedEarly {
             connection.closed_early(at, self.metadata_lags.lag_of(broker, at).state);
         } else {
@@ -315,7 +315,7 @@ impl BrokerTracker {
         }
 
         // Forget brokers that are neither registered nor in any replica list, unless they still
-        // answer.
+        // respond.
         self.connections.retain(|broker, connection| {
             metadata.brokers.contains_key(broker)
                 || connection.reachability() == Reachability::Reachable
@@ -554,7 +554,8 @@ impl BrokerTracker {
         Some(self.connections.get(&broker)?.detection(now, &self.policy))
     }
 
-    /// Returns how long the broker's answers to pings take at the moment. Zero if it has given none.
+    /// Returns how long the broker's responses to pings take at the moment. Zero if it has given
+    /// none.
     pub(super) fn usual_response_time(&self, broker: BrokerId) -> Duration {
         self.connections
             .get(&broker)

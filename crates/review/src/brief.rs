@@ -120,7 +120,7 @@ pub fn new_leaders(plan: &Plan) -> BTreeSet<BrokerId> {
         .collect()
 }
 
-/// Returns the brokers whose failure or recovery the plan answers.
+/// Returns the brokers whose failure or recovery the plan handles.
 fn subjects(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
     let first = match plan.origin {
         Origin::Finding { broker, .. }

@@ -54,7 +54,7 @@ pub struct AuditOptions {
     /// A folder that nothing else uses. It is created if it does not exist.
     pub dir: PathBuf,
     pub identity: Identity,
-    pub answer_within: Duration,
+    pub respond_within: Duration,
 }
 
 /// A record to append, with its entries for the indexes.
@@ -290,13 +290,13 @@ impl AuditStore {
     /// Stops the thread and waits until the folder can be used again. Other handles then return
     /// [`AuditError::Stopped`].
     pub async fn close(self) -> Result<(), AuditError> {
-        let within = self.options.answer_within;
+        let within = self.options.respond_within;
         let (closed, confirmation) = oneshot::channel();
         let job: Job = Box::new(move |service| service.close(closed));
         self.jobs.send(job).await.map_err(|_| AuditError::Stopped)?;
         timeout(within, confirmation)
             .await
-            .map_err(|_| AuditError::Unanswered { within })?
+            .map_err(|_| AuditError::NoResponse { within })?
             .map_err(|_| AuditError::Stopped)
     }
 
@@ -304,10 +304,10 @@ impl AuditStore {
         &self,
         operation: impl FnOnce(&mut Service) -> Result<T, AuditError> + Send + 'static,
     ) -> Result<T, AuditError> {
-        let within = self.options.answer_within;
+        let within = self.options.respond_within;
         match timeout(within, self.run(operation)).await {
-            Ok(answer) => answer.unwrap_or(Err(AuditError::Stopped)),
-            Err(_) => Err(AuditError::Unanswered { within }),
+            Ok(response) => response.unwrap_or(Err(AuditError::Stopped)),
+            Err(_) => Err(AuditError::NoResponse { within }),
         }
     }
 
@@ -316,12 +316,12 @@ impl AuditStore {
         &self,
         operation: impl FnOnce(&mut Service) -> T + Send + 'static,
     ) -> Option<T> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let job: Job = Box::new(move |service| {
             // The caller may have stopped waiting.
             let _ = reply.send(operation(service));
         });
         self.jobs.send(job).await.ok()?;
-        answer.await.ok()
+        response.await.ok()
     }
 }

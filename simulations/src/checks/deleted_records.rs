@@ -345,7 +345,7 @@ fn lost_at(scene: Scene<'_>, broker: BrokerId) -> Option<Timestamp> {
     scene
         .fault_history
         .recent(broker, scene.now, UNSEEN_BEFORE_STEP)
-        .filter(|fault| fault.stops_answers())
+        .filter(|fault| fault.stops_responses())
         .map(|fault| fault.began_at)
         .min()
 }

@@ -127,13 +127,13 @@ impl Checks {
                 for permit in all.iter_mut().filter(|permit| permit.digest == *plan) {
                     permit.until = until(*valid_for);
                     permit.confirmed = true;
-                    // The leader has read back the step without an answer, and all its partitions
+                    // The leader has read back the step without a response, and all its partitions
                     // are as intended.
                     if let Some(number) = permit
-                        .unanswered
+                        .without_response
                         .filter(|number| is_step_done(*number, &permit.plan, steps))
                     {
-                        permit.unanswered = None;
+                        permit.without_response = None;
                         permit.done.insert(number);
                     }
                 }
@@ -248,7 +248,7 @@ impl Checks {
             StepStatus::NotSent(NotSentReason::Expired) => {
                 permit.applied.remove(&step);
             }
-            StepStatus::Unanswered => permit.unanswered = Some(step),
+            StepStatus::NoResponse => permit.without_response = Some(step),
             StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::NotConfirmed => {
                 permit.failed = Some(step);
             }
@@ -458,7 +458,7 @@ fn is_step_done(number: u16, plan: &Plan, outcomes: &[StepOutcome]) -> bool {
 
 /// Returns the invariant that a step violates because of its order, and a message.
 fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static str, String)> {
-    if let Some(failed) = permit.failed.or(permit.unanswered) {
+    if let Some(failed) = permit.failed.or(permit.without_response) {
         return Some((
             "9",
             format!("step {} is sent although step {failed} failed", step.number),

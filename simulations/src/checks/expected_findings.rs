@@ -169,8 +169,8 @@ const METADATA_LAGGING: &[FindingDeadline] =
 const METADATA_LAGGING_LATE: &[FindingDeadline] =
     &[by_event(&[K::MetadataLagging, K::DiskStalled], 9500)];
 
-/// The affected node waits 3 s for an answer, the nodes disagree for 1 s, and the finding waits 2 s
-/// in case the fault is short.
+/// The affected node waits 3 s for a response, the nodes disagree for 1 s, and the finding waits 2
+/// s in case the fault is short.
 const CONFLICTING_VIEWS: &[FindingDeadline] = &[by_timeout(&[K::ConflictingViews], 7000)];
 
 /// Returns the findings that must follow a fault, in this order.

@@ -24,7 +24,7 @@ const INTENT_OPEN_MAX: Duration = Duration::from_secs(60);
 /// The same for a part of a change, because a failover waits for it.
 const CHANGE_INTENT_OPEN_MAX: Duration = Duration::from_secs(3);
 
-/// How long a failover may wait for a step without an answer: for one read-back and a commit.
+/// How long a failover may wait for a step without a response: for one read-back and a commit.
 const GIVE_WAY_MAX: Duration = Duration::from_millis(1200);
 
 /// A new process is unfenced and reached by the nodes this soon after it has begun to read the
@@ -219,7 +219,7 @@ impl Checks {
         broker: BrokerId,
     ) -> Result<(), Violation> {
         self.count_check("S13");
-        // The last answer can be one ping older than the fault.
+        // The last response can be one ping older than the fault.
         let began_before = scene
             .now
             .minus(ISOLATE_AFTER)
@@ -341,17 +341,17 @@ impl Checks {
         });
     }
 
-    /// Checks that the unanswered step of a change or a failback gives way to a failover.
+    /// Checks that a step of a change or a failback that gets no response gives way to a failover.
     fn check_gives_way(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
-        let lacks_an_answer = |node| {
+        let lacks_a_response = |node| {
             let mut permits = self.permits.get(node).into_iter().flatten();
-            permits.any(|permit| permit.unanswered.is_some() && permit.plan.origin.can_wait())
+            permits.any(|permit| permit.without_response.is_some() && permit.plan.origin.can_wait())
         };
         let truth = scene.kafka.truth();
         let waiting = self
             .leading
             .keys()
-            .filter(|node| lacks_an_answer(*node))
+            .filter(|node| lacks_a_response(*node))
             .filter_map(|node| scene.state_of(*node))
             .flat_map(|state| state.incidents.values())
             .find(|incident| {
@@ -373,7 +373,8 @@ impl Checks {
             return Ok(());
         }
 
-        let what = format!("the failover of {broker} has waited {waited:?} for an unanswered step");
+        let what =
+            format!("the failover of {broker} has waited {waited:?} for a step without a response");
         scene.fail("L4", None, what)
     }
 

@@ -19,7 +19,7 @@ use tanist_model::kafka::metadata::has_same_brokers;
 use super::recovery::{is_planned_order, recovery_and_order};
 use super::{AFTEREFFECTS_MAX, Checks, Scene, SendPermit, Violation};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request, the permit for its plan, and the number and start time of its step.
 #[derive(Clone, Copy)]
@@ -140,7 +140,7 @@ impl Checks {
     }
 
     /// Checks that new leaders have read the metadata log recently: a broker with a stalled disk
-    /// answers pings but cannot serve clients. Plans of operators are exempt, and so are plans
+    /// responds to pings but cannot serve clients. Plans of operators are exempt, and so are plans
     /// while something else is wrong, as Tanist may then not know.
     fn check_leaders_follow_metadata(
         &mut self,
@@ -164,7 +164,7 @@ impl Checks {
         let data_age_max = METADATA_LAG_AGE_MAX
             + scene.policy.limits.report_age_max
             + PLAN_VALID_FOR
-            + ANSWER_TIMEOUT;
+            + RESPONSE_TIMEOUT;
         let brokers: Vec<BrokerId> = truth.registrations().keys().copied().collect();
         let was_known = |target: BrokerId| {
             let mut others = brokers
@@ -357,7 +357,7 @@ fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
         METADATA_LAG_AGE_MAX,
         policy.limits.report_age_max,
         PLAN_VALID_FOR,
-        ANSWER_TIMEOUT,
+        RESPONSE_TIMEOUT,
     ];
 
     let data_age_max = ages

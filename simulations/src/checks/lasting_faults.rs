@@ -260,7 +260,7 @@ fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     pages.any(|page| {
         let mut words = page.title.split(|c: char| !c.is_alphanumeric());
         page.is_about_partitions
-            || (are_all_down && page.title == "no Kafka broker answers")
+            || (are_all_down && page.title == "no Kafka broker responds")
             || words.any(|word| names.iter().any(|name| name == word))
     })
 }

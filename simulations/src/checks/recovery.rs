@@ -130,7 +130,7 @@ fn wrong_statement(recovery: &PartitionRecovery, election: &UncleanElection) -> 
         }
     }
 
-    // The plan states no loss for a replica that has not answered.
+    // The plan states no loss for a replica that has not responded.
     let leader = election.leader;
     let stated = recovery
         .copies()

@@ -144,7 +144,7 @@ impl Rejections {
     }
 
     /// Only some faults can be told apart for certain: a broker between which and the others no
-    /// records are copied still answers and has a working disk.
+    /// records are copied still responds and has a working disk.
     fn check_held_plan(
         &self,
         scene: Scene<'_>,

@@ -21,7 +21,7 @@ const TWO_LEADERS_MAX: Duration = Duration::from_secs(5);
 /// receives at most this many inputs per broker in a second.
 const REQUESTS_MAX_PER_BROKER: usize = 60;
 
-/// Requests on a connection without answers: a plan is read back every 100 ms for 5 s, and an
+/// Requests on a connection without responses: a plan is read back every 100 ms for 5 s, and an
 /// incident may have several plans and failbacks.
 const REQUESTS_MAX_PER_CONNECTION: usize = 400;
 

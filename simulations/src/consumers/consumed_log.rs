@@ -136,9 +136,9 @@ mod tests {
         }
     }
 
-    /// Adds answers, each with the epoch of its leader, and returns the lost records.
-    fn lacks(log: &mut ConsumedLog, answers: &[(i32, &str)]) -> Vec<RecordLoss> {
-        answers
+    /// Adds responses, each with the epoch of its leader, and returns the lost records.
+    fn lacks(log: &mut ConsumedLog, responses: &[(i32, &str)]) -> Vec<RecordLoss> {
+        responses
             .iter()
             .flat_map(|(by, text)| log.add_fetched(LeaderEpoch(*by), &fetched(text)))
             .collect()

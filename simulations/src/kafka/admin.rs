@@ -9,8 +9,8 @@ use super::build::assign_round_robin;
 use super::events::{ForwardedRequest, ModelEvent};
 use super::partition_change::{Election, PartitionChange, PartitionState};
 use super::protocol::{
-    Answer, ClusterRequest, ElectionKind, Endpoint, NewTopic, OngoingReassignment, Reassignment,
-    ReplicaAssignment, ReplicationFactorChange, Reply, Request,
+    ClusterRequest, ElectionKind, Endpoint, NewTopic, OngoingReassignment, Reassignment,
+    ReplicaAssignment, ReplicationFactorChange, Reply, Request, Response,
 };
 use super::registry::IsrRemoval;
 use super::spec::{Version, WriteRate};
@@ -22,8 +22,8 @@ use tanist_model::change::plan::SettingOwner;
 /// `QuorumController.MAX_RECORDS_PER_USER_OP`.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
-/// The answer and the number of changed partitions.
-pub(super) type ChangeResult = Result<(Answer, usize), ResponseError>;
+/// The response and the number of changed partitions.
+pub(super) type ChangeResult = Result<(Response, usize), ResponseError>;
 
 impl Kafka {
     /// Executes a request on the active controller. If there is none, tries again until the request
@@ -56,9 +56,9 @@ impl Kafka {
                 .get(&forwarded.socket)
                 .map(|connection| connection.id.endpoint);
             if endpoint.is_some() && endpoint != self.active_controller.map(Endpoint::Controller) {
-                return self.answer(
+                return self.respond(
                     forwarded.socket,
-                    Answer::Error(ResponseError::NotController),
+                    Response::Error(ResponseError::NotController),
                     timing::PING_WORK,
                 );
             }
@@ -68,37 +68,37 @@ impl Kafka {
             return self.retry_forwarding(forwarded);
         };
 
-        let (answer, records) = match &forwarded.request {
+        let (response, records) = match &forwarded.request {
             ClusterRequest::DescribeQuorum => (self.describe_quorum(active), None),
             ClusterRequest::Shared(Request::ListReassignments) => (self.reassignments(), None),
             request => {
-                let (answer, records) = self.execute(request);
+                let (response, records) = self.execute(request);
                 self.note_late_failovers(forwarded.socket, request);
                 // The controller waits for no commit if it has changed no partition.
                 let is_unchanged =
-                    records == 0 && matches!(answer, Answer::Reply(Reply::PartitionResults(_)));
-                (answer, (!is_unchanged).then_some(records))
+                    records == 0 && matches!(response, Response::Reply(Reply::PartitionResults(_)));
+                (response, (!is_unchanged).then_some(records))
             }
         };
 
-        let answered = match records {
+        let respond_at = match records {
             None => self.random_time_for(forwarded.socket, timing::QUORUM_WORK),
             Some(records) => self
-                .random_time_for(forwarded.socket, timing::ADMIN_ANSWER)
+                .random_time_for(forwarded.socket, timing::ADMIN_RESPONSE)
                 .plus(scale(timing::ADMIN_PER_RECORD, records)),
         };
         let epoch = self.quorum_epoch;
         self.schedule_at(
-            answered,
-            ModelEvent::ControllerAnswered(epoch, forwarded, Box::new(answer)),
+            respond_at,
+            ModelEvent::ControllerResponded(epoch, forwarded, Box::new(response)),
         );
     }
 
     fn retry_forwarding(&mut self, forwarded: Box<ForwardedRequest>) {
         if self.now >= forwarded.deadline {
-            return self.answer(
+            return self.respond(
                 forwarded.socket,
-                Answer::Error(ResponseError::RequestTimedOut),
+                Response::Error(ResponseError::RequestTimedOut),
                 timing::PING_WORK,
             );
         }
@@ -108,17 +108,17 @@ impl Kafka {
         );
     }
 
-    /// Returns the controller's answer. If the controller has changed meanwhile, the forwarding
+    /// Returns the controller's response. If the controller has changed meanwhile, the forwarding
     /// broker sends the request again, although it has already taken effect.
-    pub(super) fn return_answer(
+    pub(super) fn return_response(
         &mut self,
         epoch: super::events::QuorumEpoch,
         forwarded: Box<ForwardedRequest>,
-        answer: Box<Answer>,
+        response: Box<Response>,
     ) {
         let reachable = forwarded
             .via
-            .is_none_or(|(id, _)| self.link_to_active_controller(id).delivers_answers());
+            .is_none_or(|(id, _)| self.link_to_active_controller(id).delivers_responses());
         if forwarded.via.is_some()
             && (epoch != self.quorum_epoch || self.working_controller().is_none() || !reachable)
         {
@@ -127,10 +127,10 @@ impl Kafka {
         self.connections
             .entry(forwarded.socket)
             .and_modify(|connection| connection.forwarded_at = Some(self.now));
-        self.finish_request(forwarded.socket, answer);
+        self.finish_request(forwarded.socket, response);
     }
 
-    fn execute(&mut self, request: &ClusterRequest) -> (Answer, usize) {
+    fn execute(&mut self, request: &ClusterRequest) -> (Response, usize) {
         let changed = match request {
             ClusterRequest::Shared(Request::ElectLeaders { kind, partitions }) => {
                 self.elect_leaders(*kind, partitions)
@@ -170,7 +170,7 @@ impl Kafka {
             }
             ClusterRequest::CreateTopic(topic) => self
                 .create_topic(topic)
-                .map(|(id, records)| (Answer::TopicCreated(id), records)),
+                .map(|(id, records)| (Response::TopicCreated(id), records)),
             ClusterRequest::DeleteTopic(topic) => self.delete_topic(*topic),
             ClusterRequest::SetMinIsr { topic, min_isr } => {
                 self.set_min_isr(*topic, Some(*min_isr))
@@ -181,11 +181,11 @@ impl Kafka {
             ClusterRequest::SetThrottledReplicas { topic, throttled } => {
                 self.set_throttled_replicas(*topic, throttled)
             }
-            // Other requests are answered elsewhere.
+            // Other requests are handled elsewhere.
             _ => Err(ResponseError::InvalidRequest),
         };
 
-        changed.unwrap_or_else(|code| (Answer::Error(code), 0))
+        changed.unwrap_or_else(|code| (Response::Error(code), 0))
     }
 
     fn execute_unregistration(&mut self, broker: BrokerId) -> ChangeResult {
@@ -295,7 +295,7 @@ impl Kafka {
         &mut self,
         reassignments: &[Reassignment],
         factor_change: ReplicationFactorChange,
-    ) -> (Answer, usize) {
+    ) -> (Response, usize) {
         let mut outcomes = BTreeMap::new();
         let mut changes: BTreeMap<PartitionIndex, PartitionState> = BTreeMap::new();
         let mut records = 0;
@@ -405,7 +405,7 @@ impl Kafka {
                 .is_some_and(|broker| broker.is_cordoned)
     }
 
-    fn reassignments(&self) -> Answer {
+    fn reassignments(&self) -> Response {
         let reassigning = self
             .partitions
             .iter()
@@ -643,7 +643,7 @@ impl Kafka {
     }
 }
 
-/// Returns the answer to a request that succeeded, with the number of changed partitions.
-pub(super) fn done(records: usize) -> (Answer, usize) {
+/// Returns the response to a request that succeeded, with the number of changed partitions.
+pub(super) fn done(records: usize) -> (Response, usize) {
     (Reply::Done.into(), records)
 }

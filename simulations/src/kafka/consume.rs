@@ -7,7 +7,7 @@
 use kafka_protocol::ResponseError;
 
 use super::Kafka;
-use super::protocol::{Answer, RecordId};
+use super::protocol::{RecordId, Response};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 
 /// A consumer's request for the records of one partition, from `offset` on.
@@ -19,51 +19,51 @@ pub struct FetchRequest {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// A leader's answer to a consumer's fetch.
+/// A leader's response to a consumer's fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedRecords {
     pub high_watermark: Offset,
     /// The start offset of each leader epoch between the requested offset and the high watermark.
     pub epochs: Vec<(Offset, LeaderEpoch)>,
-    /// Single records in this range, at most [`Answer::FETCH_RECORDS_MAX`].
+    /// Single records in this range, at most [`Response::FETCH_RECORDS_MAX`].
     pub records: Vec<(Offset, RecordId)>,
 }
 
 impl Kafka {
-    /// Answers a fetch request, without side effects.
+    /// Responds to a fetch request, without side effects.
     ///
     /// As in Kafka, the epoch is checked before the leadership (`Partition.getLocalLog`). An offset
     /// beyond the end of the log is out of range. Between the high watermark and the end, there is
     /// nothing to read yet (`UnifiedLog.read`).
-    pub(super) fn fetch(&self, id: BrokerId, request: FetchRequest) -> Answer {
+    pub(super) fn fetch(&self, id: BrokerId, request: FetchRequest) -> Response {
         let partition = self
             .index_at_broker(id, request.partition)
             .and_then(|place| self.partition(place));
         let Some((partition, replica)) =
             partition.and_then(|partition| Some((partition, partition.replica(id)?)))
         else {
-            return Answer::Error(self.not_leader_error(id, request.partition));
+            return Response::Error(self.not_leader_error(id, request.partition));
         };
 
         let current_epoch = replica.applied_state.leader_epoch;
         match request.leader_epoch {
             Some(expected) if expected < current_epoch => {
-                return Answer::Error(ResponseError::FencedLeaderEpoch);
+                return Response::Error(ResponseError::FencedLeaderEpoch);
             }
             Some(expected) if current_epoch < expected => {
-                return Answer::Error(ResponseError::UnknownLeaderEpoch);
+                return Response::Error(ResponseError::UnknownLeaderEpoch);
             }
             Some(_) | None => {}
         }
 
         if replica.leader_state.is_none() {
-            return Answer::Error(ResponseError::NotLeaderOrFollower);
+            return Response::Error(ResponseError::NotLeaderOrFollower);
         }
 
         let first = request.offset.0;
         let end = replica.high_watermark;
         if replica.log.end() < first {
-            return Answer::Error(ResponseError::OffsetOutOfRange);
+            return Response::Error(ResponseError::OffsetOutOfRange);
         }
 
         let in_range = partition
@@ -71,7 +71,7 @@ impl Kafka {
             .range((first, LeaderEpoch::default())..)
             .take_while(|((at, _), _)| *at < end);
         let kept = in_range.filter(|((at, epoch), _)| replica.log.epoch_at(*at) == Some(*epoch));
-        Answer::Fetched(FetchedRecords {
+        Response::Fetched(FetchedRecords {
             high_watermark: Offset(end),
             epochs: replica
                 .log
@@ -79,14 +79,14 @@ impl Kafka {
                 .map(|(at, epoch)| (Offset(at), epoch))
                 .collect(),
             records: kept
-                .take(Answer::FETCH_RECORDS_MAX)
+                .take(Response::FETCH_RECORDS_MAX)
                 .map(|((at, _), record)| (Offset(*at), *record))
                 .collect(),
         })
     }
 
     /// Returns the leader of a partition according to the broker's own metadata.
-    pub(super) fn find_leader(&self, id: BrokerId, partition: PartitionId) -> Answer {
+    pub(super) fn find_leader(&self, id: BrokerId, partition: PartitionId) -> Response {
         let known = match self
             .brokers
             .get(&id)
@@ -106,11 +106,11 @@ impl Kafka {
         };
 
         match known {
-            Some((leader, leader_epoch)) => Answer::PartitionLeader {
+            Some((leader, leader_epoch)) => Response::PartitionLeader {
                 leader,
                 leader_epoch,
             },
-            None => Answer::Error(ResponseError::UnknownTopicOrPartition),
+            None => Response::Error(ResponseError::UnknownTopicOrPartition),
         }
     }
 }

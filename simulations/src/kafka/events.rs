@@ -2,7 +2,7 @@
 //! it belongs to, so that it is dropped if that process ends first.
 
 use super::lag::FetchedRecords;
-use super::protocol::{Answer, CallId, ClusterRequest};
+use super::protocol::{CallId, ClusterRequest, Response};
 use super::state::{IncarnationId, PartitionIndex, Socket};
 use tanist_model::basics::ids::{BrokerId, ControllerId, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -21,11 +21,11 @@ pub(super) enum ModelEvent {
     SendLateFetch(BrokerId),
     ConnectArrived(Socket),
     RequestArrived(Socket),
-    AnswerReady(Socket, Box<Answer>),
+    ResponseReady(Socket, Box<Response>),
     /// A request reaches the active controller, or is tried again because there was none.
     RequestForwarded(Box<ForwardedRequest>),
     /// The active controller of this epoch has executed a forwarded request.
-    ControllerAnswered(QuorumEpoch, Box<ForwardedRequest>, Box<Answer>),
+    ControllerResponded(QuorumEpoch, Box<ForwardedRequest>, Box<Response>),
 }
 
 /// An epoch of the controller quorum. Tasks of earlier epochs are dropped.
@@ -56,7 +56,7 @@ pub(super) enum BrokerTask {
     CheckFollowerLag,
     /// The in-sync followers get the newest records.
     ReplicateRecords(PartitionIndex),
-    /// A broker with the fault `lag` gets the answer to a fetch.
+    /// A broker with the fault `lag` gets the response to a fetch.
     ReceiveLateFetch(Vec<FetchedRecords>),
     ExpireProduce(PartitionIndex, CallId),
     BlockWrites,

@@ -59,7 +59,7 @@ pub enum AffectedListeners {
 pub enum Direction {
     /// Requests do not arrive.
     Inbound,
-    /// Requests take effect, but their answers do not arrive.
+    /// Requests take effect, but their responses do not arrive.
     Outbound,
     #[default]
     Both,
@@ -103,7 +103,7 @@ pub enum FaultKind {
     /// Clients lack the right `ALTER`: they can read, but not change anything. Only simulated
     /// clusters have this fault.
     AlterDeny(AffectedListeners),
-    /// Each answer reports an exceeded quota and this throttle time. Only simulated clusters have
+    /// Each response reports an exceeded quota and this throttle time. Only simulated clusters have
     /// this fault.
     ClientThrottle(AffectedListeners, Duration),
     /// New connections are accepted and closed at once, as if there were too many. Only simulated
@@ -133,7 +133,7 @@ pub enum FaultKind {
     Cordon,
     /// The file system of the log directory is frozen (`fsfreeze`): writers block at once.
     DiskFreeze,
-    /// The block device of the log directory stops answering: writers block at the next flush.
+    /// The block device of the log directory stops responding: writers block at the next flush.
     DiskStall,
     /// The broker works, but uses each change of the metadata only after this time, as on a machine
     /// without enough CPU time. Only simulated clusters have this fault.

@@ -262,7 +262,7 @@ impl Kafka {
     fn resume_postponed(&mut self, endpoint: Endpoint) {
         let mut tasks = 0_u64;
         for event in self.postponed.remove(&endpoint).unwrap_or_default() {
-            let at = if let ModelEvent::AnswerReady(socket, _) = &event {
+            let at = if let ModelEvent::ResponseReady(socket, _) = &event {
                 self.random_time_for(*socket, timing::RESUME_DELAY)
             } else {
                 tasks += 1;

@@ -12,7 +12,7 @@ use super::{Kafka, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
 use tanist_model::basics::time::Timestamp;
 
-/// What the answer to a fetch contains of one partition.
+/// What the response to a fetch contains of one partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FetchedRecords {
     index: PartitionIndex,
@@ -47,7 +47,7 @@ impl Kafka {
     }
 
     /// Returns until when a leader acknowledges no `acks=all` write, because a late follower has
-    /// just had all records and waits for its first late answer. `None` if that is over by `at`.
+    /// just had all records and waits for its first late response. `None` if that is over by `at`.
     pub(super) fn stalled_by_lag_until(
         &self,
         partition: &Partition,
@@ -79,7 +79,7 @@ impl Kafka {
     }
 
     /// Lets a broker fetch what its leaders have now. The first fetch after the end of the fault is
-    /// the last one, and is answered at once.
+    /// the last one, and gets its response at once.
     pub(super) fn send_late_fetch(&mut self, id: BrokerId) {
         let Some(lag) = self.brokers.get(&id).map(|broker| broker.lag) else {
             return;

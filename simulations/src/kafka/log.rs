@@ -96,7 +96,7 @@ impl Log {
             .map(move |((epoch, start), _)| ((*start).max(from), *epoch))
     }
 
-    /// Answers `OffsetForLeaderEpoch` for an earlier epoch. `None` if the log has no later one.
+    /// Responds to `OffsetForLeaderEpoch` for an earlier epoch. `None` if the log has no later one.
     pub(super) fn end_of_earlier_epoch(&self, wanted: LeaderEpoch) -> Option<LeaderEpochEnd> {
         let (_, next_start) = self.epochs.iter().find(|(epoch, _)| *epoch > wanted)?;
         let found = self.epochs.iter().rfind(|(epoch, _)| *epoch <= wanted);

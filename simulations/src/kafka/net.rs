@@ -3,14 +3,15 @@
 //!
 //! A frozen path loses nothing: held data arrives when the path opens, like a TCP retransmission. A
 //! request that changes the cluster is executed even if its client has closed the connection.
-//! Requests behind it are not: the broker notices the closed connection when it writes the answer.
+//! Requests behind it are not: the broker notices the closed connection when it writes the
+//! response.
 
 use std::collections::VecDeque;
 
 use super::events::ModelEvent;
 use super::fault::{Direction, Listener};
 use super::protocol::{
-    Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, Request,
+    CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, Request, Response,
 };
 use super::state::{
     Connection, ConnectionState, Connectivity, NetworkPath, PathState, ProcessState, Socket,
@@ -26,7 +27,7 @@ impl Connectivity {
         }
     }
 
-    pub(super) fn delivers_answers(self) -> bool {
+    pub(super) fn delivers_responses(self) -> bool {
         match self {
             Self::Open | Self::Frozen(Direction::Inbound) => true,
             Self::Cut | Self::Frozen(Direction::Outbound | Direction::Both) => false,
@@ -75,7 +76,7 @@ impl Kafka {
             in_flight: VecDeque::new(),
             received: VecDeque::new(),
             serving: None,
-            held_answers: Vec::new(),
+            held_responses: Vec::new(),
             last_request_arrival: self.now,
             last_delivery: self.now,
             forwarded_at: None,
@@ -251,9 +252,9 @@ impl Kafka {
         self.begin_request(socket, request);
     }
 
-    /// Ends the work on a request: sends the answer or holds it back on the path, then starts the
+    /// Ends the work on a request: sends the response or holds it back on the path, then starts the
     /// next request.
-    pub(super) fn finish_request(&mut self, socket: Socket, answer: Box<Answer>) {
+    pub(super) fn finish_request(&mut self, socket: Socket, response: Box<Response>) {
         let Some(connection_id) = self
             .connections
             .get(&socket)
@@ -265,7 +266,7 @@ impl Kafka {
         if self.process(connection_id.endpoint) == ProcessState::Stopped {
             self.postpone(
                 connection_id.endpoint,
-                ModelEvent::AnswerReady(socket, answer),
+                ModelEvent::ResponseReady(socket, response),
             );
             return;
         }
@@ -273,7 +274,7 @@ impl Kafka {
         let lets_out = self
             .path_state(connection_id)
             .connectivity
-            .delivers_answers();
+            .delivers_responses();
         let Some(connection) = self.connections.get_mut(&socket) else {
             return;
         };
@@ -282,8 +283,8 @@ impl Kafka {
         };
 
         match connection.state {
-            ConnectionState::Open if lets_out => self.deliver_answer(socket, call, answer),
-            ConnectionState::Open => connection.held_answers.push((call, answer)),
+            ConnectionState::Open if lets_out => self.deliver_response(socket, call, response),
+            ConnectionState::Open => connection.held_responses.push((call, response)),
             ConnectionState::ClosedByClient
                 if connection.in_flight.is_empty() && connection.received.is_empty() =>
             {
@@ -299,7 +300,7 @@ impl Kafka {
         self.serve_next(socket);
     }
 
-    fn deliver_answer(&mut self, socket: Socket, call: CallId, answer: Box<Answer>) {
+    fn deliver_response(&mut self, socket: Socket, call: CallId, response: Box<Response>) {
         let Some(connection_id) = self
             .connections
             .get(&socket)
@@ -312,8 +313,8 @@ impl Kafka {
         self.deliver_event(
             socket,
             call,
-            ClientEvent::Answered {
-                answer,
+            ClientEvent::Responded {
+                response,
                 throttle_time: throttled_for,
             },
         );
@@ -367,7 +368,7 @@ impl Kafka {
         };
 
         let connectivity = self.path_state(connection_id).connectivity;
-        if matches!(connectivity, Connectivity::Frozen(_)) && !connectivity.delivers_answers() {
+        if matches!(connectivity, Connectivity::Frozen(_)) && !connectivity.delivers_responses() {
             if let Some(connection) = self.connections.get_mut(&socket) {
                 connection.state = ConnectionState::ClosedByServer;
                 connection.serving = None;
@@ -422,7 +423,7 @@ impl Kafka {
         };
 
         match connection.state {
-            ConnectionState::ClosedByServer if connectivity.delivers_answers() => {
+            ConnectionState::ClosedByServer if connectivity.delivers_responses() => {
                 return self.close_by_server(socket, timing::ONE_WAY);
             }
             ConnectionState::Connecting | ConnectionState::ConnectingForRequest => {
@@ -439,14 +440,14 @@ impl Kafka {
         } else {
             0
         };
-        let held_answers = if connectivity.delivers_answers() {
-            std::mem::take(&mut connection.held_answers)
+        let held_responses = if connectivity.delivers_responses() {
+            std::mem::take(&mut connection.held_responses)
         } else {
             Vec::new()
         };
 
-        for (call, answer) in held_answers {
-            self.deliver_answer(socket, call, answer);
+        for (call, response) in held_responses {
+            self.deliver_response(socket, call, response);
         }
         for _ in 0..waiting {
             let arrives = self.random_time_for(socket, timing::ONE_WAY);
@@ -511,7 +512,7 @@ impl ClusterRequest {
     }
 
     /// Returns whether the request changes the cluster, so that it matters even if the client does
-    /// not wait for the answer.
+    /// not wait for the response.
     pub(super) fn changes_cluster(&self) -> bool {
         match self {
             Self::Shared(request) => request.is_change(),

@@ -5,7 +5,7 @@ use kafka_protocol::ResponseError;
 
 use super::events::BrokerTask;
 use super::log::Log;
-use super::protocol::{Acks, Answer, CallId, ClusterRequest, RecordId};
+use super::protocol::{Acks, CallId, ClusterRequest, RecordId, Response};
 use super::state::{DelayedProduce, DiskState, LostRange, PartitionIndex, Socket};
 use super::{Kafka, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
@@ -38,9 +38,9 @@ impl Kafka {
             .index_at_broker(id, partition)
             .filter(|index| self.leads(*index, id));
         let Some(index) = leads else {
-            return self.answer(
+            return self.respond(
                 socket,
-                Answer::Error(self.not_leader_error(id, partition)),
+                Response::Error(self.not_leader_error(id, partition)),
                 timing::PING_WORK,
             );
         };
@@ -59,9 +59,9 @@ impl Kafka {
                 .partition(index)
                 .is_some_and(|partition| self.accepts_acks_all(partition, id))
         {
-            return self.answer(
+            return self.respond(
                 socket,
-                Answer::Error(ResponseError::NotEnoughReplicas),
+                Response::Error(ResponseError::NotEnoughReplicas),
                 timing::PING_WORK,
             );
         }
@@ -76,9 +76,9 @@ impl Kafka {
             Acks::Leader => {
                 self.add_unreplicated(index, id, u64::from(preceding_records).saturating_add(1));
                 let offset = Offset(offset);
-                self.answer(
+                self.respond(
                     socket,
-                    Answer::Produced {
+                    Response::Produced {
                         offset,
                         leader_epoch,
                     },
@@ -149,7 +149,7 @@ impl Kafka {
         replica.is_some_and(|replica| replica.leader_state.is_some())
     }
 
-    /// Answers a produce request that has timed out. The record stays in the log.
+    /// Responds to a produce request that has timed out. The record stays in the log.
     pub(super) fn expire_produce(&mut self, id: BrokerId, index: PartitionIndex, call: CallId) {
         let Some(leading) = self.leader_state_mut(index, id) else {
             return;
@@ -164,9 +164,9 @@ impl Kafka {
         };
 
         let waiting = leading.delayed_produces.remove(at);
-        self.answer(
+        self.respond(
             waiting.socket,
-            Answer::Error(ResponseError::RequestTimedOut),
+            Response::Error(ResponseError::RequestTimedOut),
             timing::PING_WORK,
         );
     }
@@ -215,9 +215,9 @@ impl Kafka {
         self.note_acknowledged(index, &log, newest);
         for waiting in done {
             let offset = Offset(waiting.offset);
-            self.answer(
+            self.respond(
                 waiting.socket,
-                Answer::Produced {
+                Response::Produced {
                     offset,
                     leader_epoch,
                 },

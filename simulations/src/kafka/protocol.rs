@@ -1,4 +1,4 @@
-//! The messages between clients and the simulated cluster: connections, requests, answers and
+//! The messages between clients and the simulated cluster: connections, requests, responses and
 //! events.
 //!
 //! They are values, not bytes. Other tests check the wire format against real Kafka.
@@ -90,7 +90,8 @@ pub enum ReplicaAssignment {
 }
 
 /// Any request to the simulated cluster. As in Kafka, not every server accepts each of them: a
-/// controller closes the connection on `Produce`, and a standby controller answers `NotController`.
+/// controller closes the connection on `Produce`, and a standby controller responds with
+/// `NotController`.
 #[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum ClusterRequest {
     /// A request of the production code, or the same request from another tool.
@@ -146,7 +147,8 @@ pub enum ClusterRequest {
         record: RecordId,
         /// Additional records without a name that come first in the batch.
         preceding_records: u32,
-        /// The leader answers `RequestTimedOut` after this time, but the record stays in its log.
+        /// The leader responds with `RequestTimedOut` after this time, but the record stays in its
+        /// log.
         timeout: Duration,
     },
     /// `Fetch` from the leader by a consumer, up to the high watermark.
@@ -157,7 +159,7 @@ pub enum ClusterRequest {
 
 /// What the simulated cluster replies to a request.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum Response {
     Error(ResponseError),
     ApiVersions(KafkaRelease),
     /// The reply to a request of the production code.
@@ -194,18 +196,18 @@ impl From<Request> for ClusterRequest {
     }
 }
 
-impl From<Reply> for Answer {
+impl From<Reply> for Response {
     fn from(reply: Reply) -> Self {
         Self::Reply(reply)
     }
 }
 
-impl Answer {
-    /// The most single records that the answer to one fetch lists.
+impl Response {
+    /// The most single records that the response to one fetch lists.
     pub const FETCH_RECORDS_MAX: usize = 500;
 }
 
-/// The answer to `DescribeQuorum`. Controllers are voters, and brokers are observers.
+/// The response to `DescribeQuorum`. Controllers are voters, and brokers are observers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     pub leader: ControllerId,
@@ -252,13 +254,13 @@ pub enum ClientEvent {
     Opened,
     /// The port is closed, or a firewall rejects the connection.
     Refused,
-    Answered {
-        answer: Box<Answer>,
+    Responded {
+        response: Box<Response>,
         /// Set if a quota was exceeded. The server reads nothing more from this connection for this
         /// time.
         throttle_time: Option<Duration>,
     },
-    /// The server closed the connection (FIN or RST). Open requests on it will get no answer.
+    /// The server closed the connection (FIN or RST). Open requests on it will get no response.
     Closed,
 }
 

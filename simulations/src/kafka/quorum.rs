@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
 use super::partition_change::{Election, PartitionChange};
-use super::protocol::{Answer, Endpoint, FetchPosition, Quorum};
+use super::protocol::{Endpoint, FetchPosition, Quorum, Response};
 use super::spec::Version;
 use super::state::{FenceState, ProcessState};
 use super::{Kafka, timing};
@@ -211,7 +211,7 @@ impl Kafka {
         }
     }
 
-    pub(super) fn describe_quorum(&self, leader: ControllerId) -> Answer {
+    pub(super) fn describe_quorum(&self, leader: ControllerId) -> Response {
         let known =
             |position: &FetchPosition| position.fetched_ago < timing::OBSERVER_SESSION_TIMEOUT;
         // The broker of a combined node is listed as a voter, not as an observer.
@@ -228,7 +228,7 @@ impl Kafka {
 
         let others = || self.controllers.keys().copied().filter(|id| *id != leader);
         let position = |id| self.voter_position(id, caught_up);
-        Answer::Quorum(Quorum {
+        Response::Quorum(Quorum {
             leader,
             epoch: ControllerEpoch(self.quorum_epoch.0),
             high_watermark: Offset(self.metadata_log_end_offset),

@@ -195,7 +195,7 @@ impl Kafka {
         if received {
             broker.is_cordoned = broker.wants_cordon;
         }
-        if !received || !link.delivers_answers() {
+        if !received || !link.delivers_responses() {
             broker.heartbeat_overdue = true;
         } else {
             let next = self.now.plus(interval);
@@ -227,7 +227,7 @@ impl Kafka {
             .metadata_position(id)
             .map_or(0, |position| position.log_end_offset.0);
 
-        // Otherwise Kafka answers STALE_BROKER_EPOCH, and the broker keeps trying.
+        // Otherwise Kafka responds with STALE_BROKER_EPOCH, and the broker keeps trying.
         let Some(registration) = self
             .registrations
             .get_mut(&id)

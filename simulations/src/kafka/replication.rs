@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use super::events::BrokerTask;
 use super::fault::Listener;
 use super::partition_change::PartitionState;
-use super::protocol::Answer;
+use super::protocol::Response;
 use super::state::{
     Broker, BrokerPhase, Connectivity, DelayedProduce, DiskState, FetchState, LeaderState,
     LostRange, NetworkPath, Partition, PartitionIndex, ProcessState, Replica,
@@ -487,9 +487,9 @@ impl Kafka {
 
     fn reject_produces(&mut self, waiting: Vec<DelayedProduce>) {
         for waiting in waiting {
-            self.answer(
+            self.respond(
                 waiting.socket,
-                Answer::Error(ResponseError::NotLeaderOrFollower),
+                Response::Error(ResponseError::NotLeaderOrFollower),
                 timing::PING_WORK,
             );
         }

@@ -1,5 +1,5 @@
-//! Answers requests at brokers and controllers. Brokers answer from their own metadata, which may
-//! be outdated.
+//! Responds to requests at brokers and controllers. Brokers respond from their own metadata, which
+//! may be outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 
 use super::events::{ForwardedRequest, ModelEvent};
-use super::protocol::{Answer, ClusterRequest, Endpoint, LogDirs, Reply, Request};
+use super::protocol::{ClusterRequest, Endpoint, LogDirs, Reply, Request, Response};
 use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, scale, timing};
@@ -68,7 +68,7 @@ impl Kafka {
             } else {
                 ResponseError::ClusterAuthorizationFailed
             };
-            return self.answer(socket, Answer::Error(code), timing::PING_WORK);
+            return self.respond(socket, Response::Error(code), timing::PING_WORK);
         }
 
         match connection_id.endpoint {
@@ -77,25 +77,25 @@ impl Kafka {
         }
     }
 
-    pub(super) fn answer(
+    pub(super) fn respond(
         &mut self,
         socket: Socket,
-        answer: impl Into<Answer>,
+        response: impl Into<Response>,
         work: timing::Range,
     ) {
         let done = self.random_time_for(socket, work);
         self.schedule_at(
             done,
-            ModelEvent::AnswerReady(socket, Box::new(answer.into())),
+            ModelEvent::ResponseReady(socket, Box::new(response.into())),
         );
     }
 
-    /// Answers a request whose work grows with the cluster.
-    fn answer_reading(
+    /// Responds to a request whose work grows with the cluster.
+    fn respond_with_reading(
         &mut self,
         socket: Socket,
         id: BrokerId,
-        answer: impl Into<Answer>,
+        response: impl Into<Response>,
         work: Duration,
     ) {
         if let Some(broker) = self.brokers.get_mut(&id) {
@@ -105,11 +105,11 @@ impl Kafka {
         let done = self.random_time_for(socket, timing::LOCAL_WORK);
         self.schedule_at(
             done.max(self.now.plus(work)),
-            ModelEvent::AnswerReady(socket, Box::new(answer.into())),
+            ModelEvent::ResponseReady(socket, Box::new(response.into())),
         );
     }
 
-    /// Returns each broker's CPU time so far for the answers that grow with the cluster.
+    /// Returns each broker's CPU time so far for the responses that grow with the cluster.
     pub fn reading_work(&self) -> Vec<Duration> {
         self.brokers
             .values()
@@ -119,33 +119,33 @@ impl Kafka {
 
     fn begin_broker_request(&mut self, socket: Socket, id: BrokerId, request: ClusterRequest) {
         match request {
-            ClusterRequest::ApiVersions => self.answer(
+            ClusterRequest::ApiVersions => self.respond(
                 socket,
-                Answer::ApiVersions(self.version.release()),
+                Response::ApiVersions(self.version.release()),
                 timing::PING_WORK,
             ),
             ClusterRequest::Shared(Request::Metadata(topics)) => {
                 let topics = Some(&topics).filter(|topics| !topics.is_empty());
-                let view = self.metadata_answer(id, topics, None, usize::MAX);
+                let view = self.metadata_response(id, topics, None, usize::MAX);
                 let work = scale(read_cost::METADATA_WORK, view.partitions.len());
-                self.answer_reading(socket, id, Reply::Metadata(view), work);
+                self.respond_with_reading(socket, id, Reply::Metadata(view), work);
             }
             ClusterRequest::DescribeTopicPartitions {
                 topics,
                 after,
                 partitions_max,
             } => {
-                let page = self.metadata_answer(id, topics.as_ref(), after, partitions_max);
+                let page = self.metadata_response(id, topics.as_ref(), after, partitions_max);
                 let work = scale(read_cost::DESCRIBE_PARTITION_WORK, page.partitions.len());
-                self.answer_reading(socket, id, Reply::Metadata(page), work);
+                self.respond_with_reading(socket, id, Reply::Metadata(page), work);
             }
             ClusterRequest::Shared(Request::LeaderEpochEnds(queries)) => {
                 let ends = self.leader_epoch_ends(id, queries);
-                self.answer(socket, Reply::LeaderEpochEnds(ends), timing::LOCAL_WORK);
+                self.respond(socket, Reply::LeaderEpochEnds(ends), timing::LOCAL_WORK);
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
                 let view = self.metadata_seen_by(id);
-                self.answer(socket, self.cluster_answer(&view), timing::LOCAL_WORK);
+                self.respond(socket, self.cluster_response(&view), timing::LOCAL_WORK);
             }
             ClusterRequest::ListOffsets(partitions) => self.list_offsets(socket, id, &partitions),
             ClusterRequest::Shared(Request::FetchEpochEnds(epochs)) => {
@@ -159,27 +159,27 @@ impl Kafka {
             ClusterRequest::Shared(Request::CheckReplica { .. })
                 if self.version < Version::V4_1 =>
             {
-                self.answer(
+                self.respond(
                     socket,
-                    Answer::Error(ResponseError::UnsupportedVersion),
+                    Response::Error(ResponseError::UnsupportedVersion),
                     timing::PING_WORK,
                 );
             }
             ClusterRequest::Produce { .. } => self.produce(socket, id),
             ClusterRequest::Fetch(fetch_request) => {
-                self.answer(socket, self.fetch(id, fetch_request), timing::LOCAL_WORK)
+                self.respond(socket, self.fetch(id, fetch_request), timing::LOCAL_WORK)
             }
             ClusterRequest::FindLeader(partition) => {
-                self.answer(socket, self.find_leader(id, partition), timing::LOCAL_WORK)
+                self.respond(socket, self.find_leader(id, partition), timing::LOCAL_WORK)
             }
             // Only controllers support this request. Brokers close the connection on an unknown
             // request.
             ClusterRequest::FenceBroker { .. } => self.close_by_server(socket, timing::ONE_WAY),
             ClusterRequest::SetThrottleRates { broker, .. } if broker != id => {
                 // "Unexpected broker id": a broker accepts only its own settings.
-                self.answer(
+                self.respond(
                     socket,
-                    Answer::Error(ResponseError::InvalidRequest),
+                    Response::Error(ResponseError::InvalidRequest),
                     timing::PING_WORK,
                 );
             }
@@ -188,9 +188,9 @@ impl Kafka {
                     |owner| matches!(owner, SettingOwner::Broker(broker) if *broker != id),
                 ) =>
             {
-                self.answer(
+                self.respond(
                     socket,
-                    Answer::Error(ResponseError::InvalidRequest),
+                    Response::Error(ResponseError::InvalidRequest),
                     timing::PING_WORK,
                 );
             }
@@ -219,9 +219,9 @@ impl Kafka {
 
         let active = self.active_controller == Some(id);
         match request {
-            ClusterRequest::ApiVersions => self.answer(
+            ClusterRequest::ApiVersions => self.respond(
                 socket,
-                Answer::ApiVersions(self.version.release()),
+                Response::ApiVersions(self.version.release()),
                 timing::PING_WORK,
             ),
             ClusterRequest::Shared(
@@ -238,20 +238,20 @@ impl Kafka {
             | ClusterRequest::Fetch(_)
             | ClusterRequest::FindLeader(_) => self.close_by_server(socket, timing::ONE_WAY),
             ClusterRequest::DescribeQuorum if !active => {
-                self.answer(
+                self.respond(
                     socket,
-                    Answer::Error(ResponseError::NotLeaderOrFollower),
+                    Response::Error(ResponseError::NotLeaderOrFollower),
                     timing::PING_WORK,
                 );
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
                 let metadata = self.metadata();
-                self.answer(socket, self.cluster_answer(&metadata), timing::LOCAL_WORK);
+                self.respond(socket, self.cluster_response(&metadata), timing::LOCAL_WORK);
             }
             _ if !active => {
-                self.answer(
+                self.respond(
                     socket,
-                    Answer::Error(ResponseError::NotController),
+                    Response::Error(ResponseError::NotController),
                     timing::PING_WORK,
                 );
             }
@@ -275,7 +275,7 @@ impl Kafka {
         self.schedule_at(arrives, ModelEvent::RequestForwarded(Box::new(forwarded)));
     }
 
-    fn cluster_answer(&self, view: &ClusterMetadata) -> Answer {
+    fn cluster_response(&self, view: &ClusterMetadata) -> Response {
         let includes_fenced = self.version != Version::V3_9;
         let registered =
             view.brokers
@@ -297,7 +297,7 @@ impl Kafka {
 
     /// Returns a broker's metadata without `min.insync.replicas`. As in Kafka, only
     /// `DescribeConfigs` shows that.
-    fn metadata_answer(
+    fn metadata_response(
         &mut self,
         id: BrokerId,
         topics: Option<&BTreeSet<TopicId>>,
@@ -316,22 +316,22 @@ impl Kafka {
             .map(|(partition, state)| (partition, state.clone()))
             .collect();
 
-        let mut answer = ClusterMetadata {
+        let mut response = ClusterMetadata {
             cluster: view.cluster.clone(),
             brokers: view.brokers.clone(),
             topics: BTreeMap::new(),
             partitions,
         };
-        for partition in answer.partitions.keys().filter(|first| first.number == 0) {
+        for partition in response.partitions.keys().filter(|first| first.number == 0) {
             if let Some(topic) = view.topics.get(&partition.topic) {
                 let shown = Topic {
                     min_isr: None,
                     ..topic.clone()
                 };
-                answer.topics.insert(partition.topic, shown);
+                response.topics.insert(partition.topic, shown);
             }
         }
-        Arc::new(answer)
+        Arc::new(response)
     }
 
     fn list_offsets(&mut self, socket: Socket, id: BrokerId, partitions: &[PartitionId]) {
@@ -345,11 +345,11 @@ impl Kafka {
             read_cost::OFFSET_WORK,
             log_end_offsets.len() + high_watermarks.len(),
         );
-        let answer = Answer::Offsets {
+        let response = Response::Offsets {
             log_end_offsets,
             high_watermarks,
         };
-        self.answer_reading(socket, id, answer, work);
+        self.respond_with_reading(socket, id, response, work);
     }
 
     fn describe_configs(&mut self, socket: Socket, id: BrokerId, topics: usize) {
@@ -361,16 +361,16 @@ impl Kafka {
             .filter_map(|(id, topic)| Some((*id, topic.min_isr?)))
             .collect();
 
-        let answer = Answer::Configs {
+        let response = Response::Configs {
             broker_throttles,
             topic_throttles,
             other_topic_settings: self.other_topic_settings(),
             min_isr,
         };
-        self.answer_reading(
+        self.respond_with_reading(
             socket,
             id,
-            answer,
+            response,
             scale(read_cost::TOPIC_SETTINGS_WORK, topics),
         );
     }
@@ -408,7 +408,8 @@ impl Kafka {
         wanted.iter().map(end).collect()
     }
 
-    /// Answers `OffsetForLeaderEpoch` for the partitions that the broker leads in the named epoch.
+    /// Responds to `OffsetForLeaderEpoch` for the partitions that the broker leads in the named
+    /// epoch.
     fn leader_epoch_ends(
         &self,
         id: BrokerId,
@@ -457,7 +458,7 @@ impl Kafka {
         ))
     }
 
-    /// Answers a `Fetch` beyond the end of each log. The broker need not lead.
+    /// Responds to a `Fetch` beyond the end of each log. The broker need not lead.
     fn fetch_epoch_ends(
         &mut self,
         socket: Socket,
@@ -468,7 +469,7 @@ impl Kafka {
         for (partition, epoch) in epochs {
             ends.insert(*partition, self.fetch_epoch_end(id, *partition, *epoch));
         }
-        self.answer(socket, Reply::FetchedEpochEnds(ends), timing::LOCAL_WORK);
+        self.respond(socket, Reply::FetchedEpochEnds(ends), timing::LOCAL_WORK);
     }
 
     fn fetch_epoch_end(
@@ -495,7 +496,7 @@ impl Kafka {
         }
     }
 
-    /// Answers `DescribeProducers`. The model has no transactions.
+    /// Responds to `DescribeProducers`. The model has no transactions.
     fn open_transactions(&mut self, socket: Socket, id: BrokerId, partitions: &[PartitionId]) {
         let mut open = BTreeMap::new();
         for partition in partitions {
@@ -506,10 +507,11 @@ impl Kafka {
                 open.insert(*partition, BTreeSet::new());
             }
         }
-        self.answer(socket, Reply::OpenTransactions(open), timing::LOCAL_WORK);
+        self.respond(socket, Reply::OpenTransactions(open), timing::LOCAL_WORK);
     }
 
-    /// Answers `DescribeLogDirs`. It reads the file system, so it waits while the disk is blocked.
+    /// Responds to `DescribeLogDirs`. It reads the file system, so it waits while the disk is
+    /// blocked.
     pub(super) fn log_dirs(&mut self, socket: Socket, id: BrokerId) {
         if self
             .brokers
@@ -538,7 +540,7 @@ impl Kafka {
         }
 
         let work = scale(read_cost::REPLICA_SIZE_WORK, dirs.replica_bytes.len());
-        self.answer_reading(socket, id, Answer::LogDirs(dirs), work);
+        self.respond_with_reading(socket, id, Response::LogDirs(dirs), work);
     }
 
     pub(super) fn wait_for_disk(&mut self, socket: Socket, id: BrokerId) {

@@ -143,7 +143,7 @@ pub struct Settings {
     pub heartbeat_interval: Duration,
     pub session_timeout: Duration,
     pub replica_lag_max: Duration,
-    /// `controller.socket.timeout.ms`: how long a broker waits for the answer to a forwarded
+    /// `controller.socket.timeout.ms`: how long a broker waits for the response to a forwarded
     /// request.
     pub controller_socket_timeout: Duration,
     /// `socket.connection.setup.timeout.ms`: how long it waits for a connection to a controller.

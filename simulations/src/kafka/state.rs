@@ -8,7 +8,7 @@ use super::fault::{Direction, Listener};
 use super::forwarding::ForwardingConnection;
 use super::log::Log;
 use super::partition_change::PartitionState;
-use super::protocol::{Answer, CallId, ClusterRequest, RecordId, ThrottledReplicas};
+use super::protocol::{CallId, ClusterRequest, RecordId, Response, ThrottledReplicas};
 use super::spec::{Traffic, WriteRate};
 use super::throttle::Quotas;
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Rack, TopicId};
@@ -69,7 +69,7 @@ pub(super) struct Broker {
     pub(super) metadata_read_session: u64,
     /// How much longer than usual the broker takes to use a change of the metadata.
     pub(super) metadata_delay: Duration,
-    /// Its CPU time so far for the answers that grow with the cluster.
+    /// Its CPU time so far for the responses that grow with the cluster.
     pub(super) reading_work: Duration,
     /// Whether its settings cordon all its log directories.
     pub(super) wants_cordon: bool,
@@ -113,7 +113,7 @@ pub(super) enum BrokerPhase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DiskState {
     Healthy,
-    /// The device no longer answers, but no write has blocked yet.
+    /// The device no longer responds, but no write has blocked yet.
     Stalling,
     Blocked,
 }
@@ -314,10 +314,10 @@ pub(super) struct Connection {
     pub(super) received: VecDeque<(CallId, ClusterRequest)>,
     pub(super) serving: Option<(CallId, ClusterRequest)>,
     /// Sent by the server, but held up on the path.
-    pub(super) held_answers: Vec<(CallId, Box<Answer>)>,
+    pub(super) held_responses: Vec<(CallId, Box<Response>)>,
     pub(super) last_request_arrival: Timestamp,
     pub(super) last_delivery: Timestamp,
-    /// When the server last passed on an answer of the active controller.
+    /// When the server last passed on a response of the active controller.
     pub(super) forwarded_at: Option<Timestamp>,
 }
 

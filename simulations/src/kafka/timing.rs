@@ -28,8 +28,8 @@ const fn millis(least: u64, most: u64) -> Range {
 pub const ONE_WAY: Range = micros(200, 600);
 /// From the death of a process to the FIN at its clients. Measured: 10 ms.
 pub(super) const FIN: Range = millis(2, 10);
-/// A server's work on a request that it can answer at once, or refuses. Estimate: the measured
-/// 1–2 ms for `ApiVersions`, less [`ONE_WAY`] in each direction.
+/// A server's work on a request to which it can respond at once, or which it refuses. Estimate: the
+/// measured 1–2 ms for `ApiVersions`, less [`ONE_WAY`] in each direction.
 pub const PING_WORK: Range = micros(200, 900);
 /// A broker's work on a request about its own metadata or logs. Measured: a few milliseconds for
 /// some hundred partitions.
@@ -39,9 +39,9 @@ pub(super) const LOCAL_WORK: Range = millis(1, 5);
 pub const TO_CONTROLLER: Range = millis(1, 4);
 /// The active controller's work on `DescribeQuorum`. Measured: 5–8 ms for the whole call.
 pub const QUORUM_WORK: Range = millis(3, 6);
-/// From a change in the metadata log to the answer of the request that caused it. Measured: the
+/// From a change in the metadata log to the response to the request that caused it. Measured: the
 /// request takes 50–95 ms for six partitions. Recorded: 24–110 ms, with a median of 44 ms.
-pub const ADMIN_ANSWER: Range = millis(30, 80);
+pub const ADMIN_RESPONSE: Range = millis(30, 80);
 /// Additional time for each metadata record of a request. Measured: 0.07–0.56 s for 2,000
 /// partitions.
 pub const ADMIN_PER_RECORD: Duration = Duration::from_micros(30);
@@ -85,7 +85,7 @@ pub const BYTES_PER_RECORD: u64 = 100;
 pub(super) const FETCH_PARTITION_BYTES_MAX: u64 = 1 << 20;
 /// The most that a fetch returns for all partitions: `replica.fetch.response.max.bytes`.
 pub(super) const FETCH_BYTES_MAX: u64 = 10 << 20;
-/// From a fetch that returned records to the answer of the next one. Estimate. Only matters with
+/// From a fetch that returned records to the response to the next one. Estimate. Only matters with
 /// throttles.
 pub(super) const NEXT_FETCH: Duration = Duration::from_millis(10);
 /// A quota counts what was copied within this time: `replication.quota.window.num` windows of 1 s.
@@ -145,7 +145,7 @@ pub const SHUTDOWN_RETRY: Duration = Duration::from_millis(50);
 /// On a disk in use, this can happen earlier. The benchmark lab always commits just before it
 /// stalls the device.
 pub(super) const STALL_BLOCKS_WRITES: Range = millis(4_500, 5_300);
-/// A standby controller calls an election after this time without an answer:
+/// A standby controller calls an election after this time without a response:
 /// `controller.quorum.fetch.timeout.ms`.
 pub(super) const QUORUM_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// From the call for an election to the next active controller. Estimate: at least two rounds of

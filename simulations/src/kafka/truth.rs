@@ -211,7 +211,7 @@ impl Truth<'_> {
             .unwrap_or_default()
     }
 
-    /// Returns what a fault adds to a request and its answer on the slowest connection.
+    /// Returns what a fault adds to a request and its response on the slowest connection.
     pub fn round_trip_delay_max(&self) -> Duration {
         let delays = self.kafka.network_paths.values().map(|path| path.delay);
         2 * delays.max().unwrap_or_default()
@@ -272,7 +272,7 @@ impl Truth<'_> {
                 .any(may_contain)
     }
 
-    /// Returns for each client the largest number of requests and answers that wait on one of its
+    /// Returns for each client the largest number of requests and responses that wait on one of its
     /// connections.
     pub fn longest_queues(&self) -> BTreeMap<Client, usize> {
         let mut longest = BTreeMap::new();
@@ -281,7 +281,7 @@ impl Truth<'_> {
                 .in_flight
                 .len()
                 .saturating_add(connection.received.len())
-                .saturating_add(connection.held_answers.len());
+                .saturating_add(connection.held_responses.len());
             let most: &mut usize = longest.entry(connection.id.client).or_default();
             *most = waits.max(*most);
         }
@@ -505,8 +505,8 @@ impl Truth<'_> {
         self.kafka.holder_of_failover(partition)
     }
 
-    /// Returns whether a call has just been written on a connection that has carried no answer of
-    /// the active controller since this time.
+    /// Returns whether a call has just been written on a connection that has carried no response
+    /// from the active controller since this time.
     pub fn takes_untried_way(&self, call: CallId, since: Timestamp) -> bool {
         self.kafka
             .connection_of(call)

@@ -178,7 +178,7 @@ impl ActuatorTest {
         assert_eq!(self.views(), [2]);
     }
 
-    /// Returns the number of metadata answers in each read-back that has finished since the last
+    /// Returns the number of metadata responses in each read-back that has finished since the last
     /// call.
     fn views(&mut self) -> Vec<usize> {
         let views = |event: Event| match event {
@@ -533,7 +533,7 @@ fn patient() -> Vec<Precondition> {
     vec![Precondition::MovesStillValid, Precondition::NotReassigning]
 }
 
-/// Preconditions of a step that answers an outage of broker 4.
+/// Preconditions of a step that handles an outage of broker 4.
 fn urgent() -> Vec<Precondition> {
     [patient(), vec![Precondition::StillUnreachable(FOUR)]].concat()
 }
@@ -641,7 +641,7 @@ fn failover_of_an_unregistered_broker_is_not_sent() {
 #[test]
 fn responsive_broker_is_asked_first() {
     let mut bench = ActuatorTest::new(Version::V4_3);
-    // b1 is first in the list of brokers. It accepts connections but answers nothing.
+    // b1 is first in the list of brokers. It accepts connections but never responds.
     bench.strike("hang b1");
     let id = bench.partitions()[0];
     assert_ne!(
@@ -658,7 +658,7 @@ fn responsive_broker_is_asked_first() {
 fn failed_reassignment_lookup_goes_to_the_next_broker() {
     let mut bench = ActuatorTest::new(Version::V4_3);
     let id = bench.partitions()[0];
-    // b2 still answers metadata requests, but it cannot forward requests to the controllers.
+    // b2 still responds to metadata requests, but it cannot forward requests to the controllers.
     bench
         .kafka
         .inject(bench.now, &"controller-cut b2".parse().unwrap())
@@ -670,7 +670,7 @@ fn failed_reassignment_lookup_goes_to_the_next_broker() {
 #[test]
 fn step_without_reassignment_list_sends_nothing() {
     let mut bench = ActuatorTest::new(Version::V4_3);
-    // Brokers still answer metadata requests, but they need a controller to list reassignments.
+    // Brokers still respond to metadata requests, but they need a controller to list reassignments.
     bench.strike("kill k101,k102,k103");
     let id = bench.partitions()[0];
     bench.apply(bench.elect(id), patient());
@@ -726,7 +726,7 @@ fn connection_with_a_waiting_operation_stays_open() {
     bench.run_for(READ_BACK_RETRY_DELAY);
     bench.read_back();
 
-    // The first read-back has timed out and waits to report. The second still waits for answers.
+    // The first read-back has timed out and waits to report. The second still waits for responses.
     bench.run_for(READ_BACK_TIMEOUT - READ_BACK_RETRY_DELAY / 2);
     bench
         .kafka

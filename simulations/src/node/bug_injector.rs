@@ -221,7 +221,7 @@ impl BugInjector {
     ) {
         if let Some(early) = self.early_step.as_mut().filter(|early| early.step == step) {
             early.requested_as = Some(operation);
-            return self.answer_early_step();
+            return self.respond_to_early_step();
         }
 
         if self.bug == InjectedBug::KeepsThrottles && removes_throttle(&step.action) {
@@ -285,8 +285,8 @@ impl BugInjector {
     }
 
     /// Reports the result of the early step once the controller has asked for it.
-    fn answer_early_step(&mut self) {
-        let is_answered = self
+    fn respond_to_early_step(&mut self) {
+        let has_response = self
             .early_step
             .as_ref()
             .is_some_and(|early| early.requested_as.is_some() && early.result.is_some());
@@ -294,7 +294,7 @@ impl BugInjector {
             requested_as: Some(operation),
             result: Some(result),
             ..
-        }) = self.early_step.take_if(|_| is_answered)
+        }) = self.early_step.take_if(|_| has_response)
         {
             self.injected_events
                 .push(Event::StepFinished { operation, result });

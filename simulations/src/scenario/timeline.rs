@@ -465,7 +465,7 @@ fn step_status_text(status: &StepStatus) -> Option<String> {
         StepStatus::NotSent(NotSentReason::EarlierStepFailed) => return None,
         StepStatus::NotSent(reason) => format!("not sent because {}", sentences::not_sent(*reason)),
         StepStatus::Refused(reason) => format!("refused because {}", sentences::refusal(*reason)),
-        StepStatus::Unanswered => "no answer".to_owned(),
+        StepStatus::NoResponse => "no response".to_owned(),
         StepStatus::NotConfirmed => "not confirmed".to_owned(),
         StepStatus::DryRun => "dry run".to_owned(),
     })

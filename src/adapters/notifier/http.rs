@@ -11,14 +11,14 @@ use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value as Json;
 use tanist_platform::http_client::{http_client, read_body, root_cause};
 
-/// How long a receiver may take to answer. After that, it is unknown whether the message arrived,
+/// How long a receiver may take to respond. After that, it is unknown whether the message arrived,
 /// and it is sent again.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 const SECRET_BYTES_MAX: u64 = 8 * 1024;
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// An error message contains at most this much of an answer.
+/// An error message contains at most this much of a response.
 const QUOTED_CHARS_MAX: usize = 200;
 
 /// Why a message did not arrive, and what to do about it.
@@ -54,10 +54,10 @@ pub enum DeliveryError {
     )]
     Unreachable { host: String, why: String },
     #[error(
-        "{host} has not answered within {} s, so the message may have arrived",
+        "{host} has not responded within {} s, so the message may have arrived",
         REQUEST_TIMEOUT.as_secs()
     )]
-    Unanswered { host: String },
+    NoResponse { host: String },
     #[error("{host} redirects to another address: use the final address in the settings")]
     Redirected { host: String },
     #[error("{host} limits the number of messages; Tanist tries again later")]
@@ -66,14 +66,14 @@ pub enum DeliveryError {
         retry_after: Option<Duration>,
     },
     /// Sending the same message again will not help.
-    #[error("{host} refuses the message ({answer}): {advice}")]
+    #[error("{host} refuses the message ({response}): {advice}")]
     Refused {
         host: String,
-        answer: String,
+        response: String,
         advice: &'static str,
     },
-    #[error("{host} does not work now ({answer}); Tanist tries again later")]
-    Failed { host: String, answer: String },
+    #[error("{host} does not work now ({response}); Tanist tries again later")]
+    Failed { host: String, response: String },
 }
 
 /// A request to a receiver.
@@ -112,7 +112,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Sends a request once, and returns the answer.
+/// Sends a request once, and returns the response.
 ///
 /// Each request has a client of its own, so that new certificates are used without a restart. There
 /// are only a few messages a minute.
@@ -144,22 +144,22 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
     let response = sent.map_err(|error| transport_error(&host, error))?;
     let status = response.status();
     let retry_after = retry_after(response.headers());
-    let answer = read_body(response, ANSWER_BYTES_MAX)
+    let body = read_body(response, RESPONSE_BYTES_MAX)
         .await
         .map_err(|error| transport_error(&host, error))?;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
+    let body = String::from_utf8_lossy(&body).into_owned();
     if status.is_success() {
-        return Ok(answer);
+        return Ok(body);
     }
 
-    let answer = quote(&format!("{status} {answer}"), request.url);
+    let response = quote(&format!("{status} {body}"), request.url);
     Err(match status.as_u16() {
         300..=399 => DeliveryError::Redirected { host },
         429 => DeliveryError::RateLimited { host, retry_after },
-        408 | 500.. => DeliveryError::Failed { host, answer },
+        408 | 500.. => DeliveryError::Failed { host, response },
         _ => DeliveryError::Refused {
             host,
-            answer,
+            response,
             advice: request.advice,
         },
     })
@@ -241,7 +241,7 @@ fn host_of(url: &Url) -> String {
 fn transport_error(host: &str, error: reqwest::Error) -> DeliveryError {
     let host = host.to_owned();
     if error.is_timeout() && !error.is_connect() {
-        return DeliveryError::Unanswered { host };
+        return DeliveryError::NoResponse { host };
     }
 
     let why = if error.is_timeout() {
@@ -266,17 +266,17 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     Some(Duration::from_secs(seconds))
 }
 
-/// Returns the beginning of an answer without the parts of the URL that may be secret, in case the
+/// Returns the beginning of a response without the parts of the URL that may be secret, in case the
 /// server repeats them.
-fn quote(answer: &str, url: &str) -> String {
+fn quote(response: &str, url: &str) -> String {
     let secrets = url
         .split(['/', '?', '&', '='])
         .skip(3)
         .filter(|part| part.len() >= 8);
-    let answer = secrets.fold(answer.to_owned(), |text, secret| {
+    let response = secrets.fold(response.to_owned(), |text, secret| {
         text.replace(secret, "...")
     });
-    let words = answer.split(|letter: char| letter.is_whitespace() || letter.is_control());
+    let words = response.split(|letter: char| letter.is_whitespace() || letter.is_control());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     shorten(&words.join(" "), QUOTED_CHARS_MAX)
 }
@@ -297,10 +297,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quoted_answer_contains_no_secret_of_the_url() {
+    fn quoted_response_contains_no_secret_of_the_url() {
         let url = "https://hooks.example/services/T00000000/B00000000/secretsecret?sig=othersecret";
-        let answer = "404 Not Found\n/services/T00000000/B00000000/secretsecret sig othersecret";
-        assert_eq!(quote(answer, url), "404 Not Found /.../.../.../... sig ...");
+        let response = "404 Not Found\n/services/T00000000/B00000000/secretsecret sig othersecret";
+        assert_eq!(
+            quote(response, url),
+            "404 Not Found /.../.../.../... sig ..."
+        );
         assert_eq!(quote(&"x".repeat(500), url).len(), QUOTED_CHARS_MAX);
     }
 

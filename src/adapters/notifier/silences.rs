@@ -143,11 +143,11 @@ impl Alertmanager<'_> {
 
     /// Returns the silences that Tanist has created for this cluster and that are in force.
     async fn existing(&self) -> Result<Vec<Silence>, DeliveryError> {
-        let answer = self.call(Method::GET, "silences", None).await?;
+        let response = self.call(Method::GET, "silences", None).await?;
         let all: Vec<Silence> =
-            serde_json::from_str(&answer).map_err(|error| DeliveryError::Failed {
+            serde_json::from_str(&response).map_err(|error| DeliveryError::Failed {
                 host: self.url.to_owned(),
-                answer: format!("unknown format of silences: {error}"),
+                response: format!("unknown format of silences: {error}"),
             })?;
         let is_own = |silence: &Silence| {
             silence.status.state != "expired"

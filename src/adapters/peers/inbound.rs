@@ -124,7 +124,7 @@ async fn forward_frames(
     node: NodeId,
     mut connection: PeerConnection,
 ) -> io::Result<()> {
-    // Send keepalives on a timer. Answers would be delayed while a large frame arrives.
+    // Send keepalives on a timer. Responses would be delayed while a large frame arrives.
     let mut keepalive = keepalive_interval();
     loop {
         let frame = tokio::select! {

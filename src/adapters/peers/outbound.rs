@@ -48,7 +48,7 @@ pub(super) async fn maintain_link(
                 shared.emit(LinkEvent::Up(node)).await;
                 let failure = send_until_closed(connection, &outbox).await;
                 outbox.close();
-                shared.set_answered_by(node, None);
+                shared.set_responder(node, None);
                 failure
             }
             Err(LinkFailure::Broken(error)) => {
@@ -106,13 +106,13 @@ async fn perform_handshake(
         Ok((peer, hello)) if peer.node == node => shared.admit(&hello).map(|()| hello.incarnation),
         Ok((peer, _)) => Err(Refusal::new(
             Reason::WrongNode,
-            format!("{} answers at the address of {node}", peer.node),
+            format!("{} responds at the address of {node}", peer.node),
         )),
         Err(refusal) => Err(refusal),
     };
     match admitted.and_then(|id| connection.verify_node(node).map(|()| id)) {
         Ok(incarnation) => {
-            shared.set_answered_by(node, Some(incarnation));
+            shared.set_responder(node, Some(incarnation));
             connection.accept_large_frames();
             Ok(connection)
         }

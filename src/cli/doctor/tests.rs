@@ -34,10 +34,10 @@ const RIGHTS: i32 = (1 << 7) | (1 << 8);
 enum Quirk {
     None,
     /// The addresses of all brokers lead to b1.
-    OnlyB1Answers,
+    OnlyB1Responds,
     B2RefusesLogins,
     HidesBrokerSettings,
-    /// Every broker answers this request with this error.
+    /// Every broker responds to this request with this error.
     Fails(ApiKey, ResponseError),
 }
 
@@ -46,14 +46,18 @@ async fn doctor(quirk: Quirk, mode: Mode) -> (String, ExitStatus) {
     let addresses = Arc::new(OnceLock::<Vec<Endpoint>>::new());
     let mut brokers = Vec::new();
     for id in 1..=3 {
-        let id = if quirk == Quirk::OnlyB1Answers { 1 } else { id };
+        let id = if quirk == Quirk::OnlyB1Responds {
+            1
+        } else {
+            id
+        };
         let addresses = Arc::clone(&addresses);
         let broker = FakeBroker::start(move |mut peer| {
             let addresses = addresses.get().unwrap().clone();
             async move {
                 while let Some(request) = peer.request().await {
-                    let body = answer(id, quirk, &addresses, &request);
-                    peer.answer(request.correlation, &body).await;
+                    let body = response_to(id, quirk, &addresses, &request);
+                    peer.respond(request.correlation, &body).await;
                 }
             }
         });
@@ -95,8 +99,13 @@ async fn doctor(quirk: Quirk, mode: Mode) -> (String, ExitStatus) {
     (words.join(" "), status)
 }
 
-/// Returns the answer of a broker of a cluster without topics.
-fn answer(id: i32, quirk: Quirk, addresses: &[Endpoint], request: &ReceivedRequest) -> Vec<u8> {
+/// Returns the response of a broker of a cluster without topics.
+fn response_to(
+    id: i32,
+    quirk: Quirk,
+    addresses: &[Endpoint],
+    request: &ReceivedRequest,
+) -> Vec<u8> {
     let key = ApiKey::try_from(request.key).unwrap();
     let error = match quirk {
         Quirk::Fails(failing, error) if failing == key => error.code(),
@@ -224,18 +233,18 @@ async fn healthy_cluster_passes_also_with_hidden_broker_settings() {
             "move leadership yes",
             "out of the ISR yes",
         ];
-        check_report(&report, &promises, &["answers there"]);
+        check_report(&report, &promises, &["responds there"]);
         assert_eq!(status, ExitStatus::Yes);
     }
 }
 
 #[tokio::test]
 async fn one_broker_behind_all_addresses_is_named() {
-    let (report, status) = doctor(Quirk::OnlyB1Answers, Mode::Auto).await;
+    let (report, status) = doctor(Quirk::OnlyB1Responds, Mode::Auto).await;
     let present = [
         "b2 tells clients",
         "b3 tells clients",
-        "but b1 answers there",
+        "but b1 responds there",
     ];
     check_report(&report, &present, &["b1 tells clients", "Tanist is ready"]);
     assert_eq!(status, ExitStatus::No);

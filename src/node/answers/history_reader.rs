@@ -178,7 +178,7 @@ impl HistoryReader {
     /// Returns the problems of the Raft log and of the connections to the other nodes.
     async fn consensus_problems(&self, consensus: &ConsensusHandle) -> Vec<String> {
         let Some(status) = consensus.status(Duration::from_secs(1)).await else {
-            return vec!["This node's Raft log does not answer: check its disk.".to_owned()];
+            return vec!["This node's Raft log does not respond: check its disk.".to_owned()];
         };
 
         let configured = self.peers.iter().copied().chain([self.me]).collect();

@@ -1,4 +1,4 @@
-//! Answers the requests to the HTTP port.
+//! Responds to the requests to the HTTP port.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_monitor::AnswerSettings;
 use tanist_platform::log_queue;
 
-/// The event loop mostly answers within a millisecond.
+/// The event loop mostly responds within a millisecond.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An answer is used again for this long, so that frequent requests do not load the node.
@@ -133,7 +133,7 @@ impl MonitoringPages {
                 version: env!("CARGO_PKG_VERSION"),
                 dropped_log_lines: log_queue::dropped_lines(),
                 kafka_requests: handler.kafka.connect.traffic.requests(),
-                kafka_answer_bytes: handler.kafka.connect.traffic.answer_bytes(),
+                kafka_response_bytes: handler.kafka.connect.traffic.response_bytes(),
                 reviews,
                 topics,
                 groups,
@@ -161,7 +161,7 @@ async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, Pag
     match tokio::time::timeout(STATUS_TIMEOUT, handler.ask_controller(request)).await {
         Ok(OperatorResponse::Status(status)) => Ok(Arc::from(status)),
         Ok(_) | Err(_) => Err(PageUnavailable(format!(
-            "The event loop of this node has not answered for {} s. If this lasts, restart the \
+            "The event loop of this node has not responded for {} s. If this lasts, restart the \
              node.",
             STATUS_TIMEOUT.as_secs()
         ))),

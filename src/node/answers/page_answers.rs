@@ -37,7 +37,7 @@ type Situation = (BTreeSet<BrokerId>, BTreeSet<(IncidentId, bool)>);
 struct Kept {
     /// By the question, as JSON.
     answers: BTreeMap<String, Arc<Recent<OperatorResponse>>>,
-    /// The brokers that did not answer when somebody last asked for the status, and the open
+    /// The brokers that did not respond when somebody last asked for the status, and the open
     /// incidents, each with whether other brokers had taken over.
     situation: Situation,
 }

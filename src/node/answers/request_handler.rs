@@ -492,7 +492,7 @@ impl RequestHandler {
     }
 
     /// Asks Tanist's leader what clients feel now. Returns `None` if this node leads, or if the
-    /// leader does not answer soon.
+    /// leader does not respond soon.
     async fn leaders_impacts(
         &self,
         request: &OperatorRequest,
@@ -543,7 +543,7 @@ impl RequestHandler {
             })),
             Err(error) => view
                 .problems
-                .push(format!("This node's audit log does not answer: {error}.")),
+                .push(format!("This node's audit log does not respond: {error}.")),
         }
 
         Ok(view)

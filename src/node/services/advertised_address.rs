@@ -40,7 +40,7 @@ pub(crate) async fn check_advertised_address(
             None
         };
 
-        // A broker that shuts down can answer once, and refuse the next connection.
+        // A broker that shuts down can respond once, and refuse the next connection.
         if (found.is_none() || found == last) && found != *problem.borrow() {
             problem.send_replace(found.clone());
         }

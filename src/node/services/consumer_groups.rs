@@ -166,7 +166,7 @@ impl GroupWatch {
             questions = groups.note_past(&reader.look_up_times(metadata, questions).await);
         }
 
-        // The brokers have answered more pings meanwhile.
+        // The brokers have responded to more pings meanwhile.
         let newest = self.monitor.with(|monitor| monitor.group_context());
         groups.report(reading, newest.as_ref().unwrap_or(context), reader.cost())
     }

@@ -33,10 +33,10 @@ use tanist_store::audit::{
 /// it covers.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this time without an answer, the next node is asked.
+/// After this time without a response, the next node is asked.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Size of one answer to another node in bytes. It must stay below the limit of a frame.
+/// Size of one response to another node in bytes. It must stay below the limit of a frame.
 const SERVED_BYTES_MAX: usize = 256 << 10;
 
 /// Limits one append, so that a long queue does not exceed the time limit of the store.
@@ -269,7 +269,7 @@ impl History {
                 needs_reopen: false,
             },
             // The store may only be busy, and each request can be repeated.
-            AuditError::Unanswered { .. } => Failure {
+            AuditError::NoResponse { .. } => Failure {
                 why: format!("{error}: check the disk"),
                 needs_reopen: false,
             },

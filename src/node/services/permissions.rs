@@ -12,7 +12,7 @@ use tanist_kafka_client::wire::{Allowed, Connection, Operation, Rights, WireErro
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Used until Kafka has answered for the first time.
+/// Used until Kafka has responded for the first time.
 const PERMISSION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 const PERMISSION_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,16 +25,16 @@ pub(crate) struct PermissionProblem {
     pub(crate) lacks_rights: bool,
 }
 
-/// Asks one broker after the other whether it would accept this node's changes, until one answers.
+/// Asks one broker after the other whether it would accept this node's changes, until one responds.
 async fn query(kafka: &KafkaAccess) -> PermissionReply {
     let mut last_error = "the settings name none".to_owned();
     let mut login_failed = false;
     for endpoint in &kafka.brokers {
-        let answer = async {
+        let response = async {
             let connection = Connection::open(endpoint, &kafka.connect).await?;
             connection.allowed(PERMISSION_QUERY_TIMEOUT).await
         };
-        match answer.await {
+        match response.await {
             Ok(allowed) => return PermissionReply::Known(allowed.body),
             Err(WireError::LoginFailed { .. }) => login_failed = true,
             Err(error) => last_error = error.to_string(),
@@ -44,7 +44,7 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
     if login_failed {
         PermissionReply::LoginFailed
     } else {
-        PermissionReply::Unanswered(last_error)
+        PermissionReply::NoResponse(last_error)
     }
 }
 
@@ -52,8 +52,8 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
 enum PermissionReply {
     Known(Allowed),
     LoginFailed,
-    /// No answer. Contains the last error.
-    Unanswered(String),
+    /// No response. Contains the last error.
+    NoResponse(String),
 }
 
 impl PermissionReply {
@@ -75,11 +75,11 @@ impl PermissionReply {
                  its user lacks ALTER on the cluster. Grant it (`tanist doctor --acls --config \
                  FILE` prints the command), or run `tanist change setting act.mode=observe`."
             }
-            // In mode `observe`, the probe already reports that Kafka does not answer, and this
+            // In mode `observe`, the probe already reports that Kafka does not respond, and this
             // node sends no changes.
-            Self::Unanswered(error) if mode != Mode::Observe => &format!(
+            Self::NoResponse(error) if mode != Mode::Observe => &format!(
                 "This node's permissions in Kafka are not known yet: no broker of \
-                 kafka.bootstrap.servers answers ({error})."
+                 kafka.bootstrap.servers responds ({error})."
             ),
             // `tanist status` already names the problem with the login.
             _ => return None,
@@ -95,7 +95,7 @@ impl PermissionReply {
             Self::Known(allowed) => {
                 allowed.may(Operation::Describe) && !allowed.may(Operation::Alter)
             }
-            Self::LoginFailed | Self::Unanswered(_) => false,
+            Self::LoginFailed | Self::NoResponse(_) => false,
         }
     }
 }
@@ -113,14 +113,14 @@ pub(crate) async fn check_permissions(
     loop {
         let current_mode = *mode.borrow_and_update();
         let reply = query(&kafka).await;
-        let answered = !matches!(
+        let responded = !matches!(
             reply,
-            PermissionReply::Unanswered(_) | PermissionReply::LoginFailed
+            PermissionReply::NoResponse(_) | PermissionReply::LoginFailed
         );
 
-        // If Kafka does not answer this time, the last answer still counts. The probe reports that
-        // Kafka is unreachable.
-        if answered || !known {
+        // If Kafka does not respond this time, the last response still counts. The probe reports
+        // that Kafka is unreachable.
+        if responded || !known {
             let problem = match needed {
                 // The probes report what they may not read.
                 Rights::ReadOnly => PermissionProblem::default(),
@@ -138,7 +138,7 @@ pub(crate) async fn check_permissions(
             }
         }
 
-        known |= answered;
+        known |= responded;
         let pause = if known {
             PERMISSION_CHECK_INTERVAL
         } else {
@@ -187,10 +187,10 @@ mod tests {
 
     #[test]
     fn tanist_reports_if_it_cannot_read_its_permissions() {
-        let unanswered = || PermissionReply::Unanswered("refused".to_owned());
+        let no_response = || PermissionReply::NoResponse("refused".to_owned());
         for (reply, part, lacks_rights) in [
             (known(&[]), "DESCRIBE", false),
-            (unanswered(), "not known yet", false),
+            (no_response(), "not known yet", false),
         ] {
             let problem = problem(Mode::Auto, &reply);
             assert!(
@@ -198,6 +198,6 @@ mod tests {
                 "{problem}"
             );
         }
-        assert_eq!(problem(Mode::Observe, &unanswered()), "");
+        assert_eq!(problem(Mode::Observe, &no_response()), "");
     }
 }

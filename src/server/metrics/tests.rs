@@ -105,7 +105,7 @@ fn observations() -> Vec<Fact> {
         broker: BrokerId(broker),
         listener: Listener("CLIENTS".into()),
         sent_at: NOW,
-        outcome: PingOutcome::Answered {
+        outcome: PingOutcome::Responded {
             rtt: Duration::from_millis(ms),
         },
     };
@@ -225,7 +225,7 @@ fn metrics(silence: Duration) -> Metrics {
         version: "1.2.3",
         dropped_log_lines: 5,
         kafka_requests: [("ListOffsets".to_owned(), 12)].into(),
-        kafka_answer_bytes: [("ListOffsets".to_owned(), 3400)].into(),
+        kafka_response_bytes: [("ListOffsets".to_owned(), 3400)].into(),
         stored_record: Some(tanist_model::basics::ids::RecordIndex(12)),
         reviews: vec![("approved", 2), ("doubted", 1), ("failed", 0)],
         topics: monitor.topic_metrics(),

@@ -81,7 +81,7 @@ pub(super) async fn show_mistake(site: &Site, why: &str, attempt: &Attempt) -> R
     .await
 }
 
-/// Puts the header around the parts. If the node does not answer, shows only the text.
+/// Puts the header around the parts. If the node does not respond, shows only the text.
 async fn framed(site: &Site, code: StatusCode, parts: Vec<Markup>, text: &str) -> Response {
     let OperatorResponse::Status(status) = site.ask(RequestBody::Status).await else {
         return frame::problem(code, text);

@@ -235,7 +235,7 @@ pub(super) async fn export(site: Site) -> Response {
         let next = read.as_ref().ok().and_then(|(_, next)| *next);
         Some((
             read.map(|(lines, _)| lines)
-                .map_err(|_| "the node no longer answers"),
+                .map_err(|_| "the node no longer responds"),
             (site, next),
         ))
     });

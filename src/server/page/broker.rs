@@ -130,7 +130,7 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
         return (Sign::Waiting, format!("{id} is in maintenance."));
     }
     if broker.is_unreachable() {
-        return (Sign::Bad, format!("{id} does not answer."));
+        return (Sign::Bad, format!("{id} does not respond."));
     }
     if let Some(kind) = broker.finding {
         let sign = if kind.needs_failover() {

@@ -47,7 +47,7 @@ struct TimeAxis {
     width: usize,
 }
 
-/// Returns `None` if Tanist does not answer.
+/// Returns `None` if Tanist does not respond.
 pub(super) async fn ask(site: &Site, query: TrendQuery) -> Option<TrendsView> {
     if let OperatorResponse::Trends(view) = site.ask(RequestBody::Trends(query)).await {
         Some(view)
@@ -246,7 +246,7 @@ fn top_of(trend: &Trend) -> u32 {
         Measure::LagSeconds => 60,
         Measure::UnreadRecords => 1000,
         Measure::BytesPerSecond => 100,
-        Measure::AnswerMicroseconds => 50_000,
+        Measure::ResponseMicroseconds => 50_000,
         Measure::Leaders => 1,
         Measure::ReplicaLagSeconds => 10,
     };

@@ -157,7 +157,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             "Nothing on this node. Kafka itself replaces leaders that it cannot reach.",
         ),
         _ if data.status.quorum == Quorum::Lost => (
-            "All brokers answer.".to_owned(),
+            "All brokers respond.".to_owned(),
             "Nothing on this node, which has no leader.",
         ),
         Urgency::Outage => (overview.headline.clone(), "It watches all brokers."),
@@ -258,7 +258,7 @@ fn racks(data: &ClusterData) -> Markup {
 /// Says what the loss of a rack would stop. Returns nothing if that is not known.
 fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -> Markup {
     if brokers.iter().all(|broker| broker.is_unreachable()) {
-        return html! { (parts::sign(Sign::Bad)) " No broker answers" };
+        return html! { (parts::sign(Sign::Bad)) " No broker responds" };
     }
 
     // If all brokers are in one rack, nothing is left without it.
@@ -314,7 +314,7 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
     let state = if data.status.maintenance.contains_key(&broker.id) {
         "in maintenance".to_owned()
     } else if broker.is_unreachable() {
-        "does not answer".to_owned()
+        "does not respond".to_owned()
     } else if let Some(kind) = broker.finding {
         finding_label(kind).to_owned()
     } else if data.status.demotions.contains_key(&broker.id) {

@@ -214,17 +214,17 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         }
     };
 
-    let answers = status
+    let responds = status
         .brokers
         .iter()
-        .any(|broker| broker.id == story.report.broker && broker.answers());
+        .any(|broker| broker.id == story.report.broker && broker.responds());
     let undo = RequestBody::Undo { incident: *id };
     let actions = html! {
         a.button href={ "/incidents/" (id) "/report.md" } { "Report" } " "
         @if let Some(plan) = now.as_ref().and_then(|open| open.plan.as_ref()) {
             (parts::decide(visitor, plan))
         }
-        @if end.is_none() && acted && answers && story.report.partitions_led > 0 {
+        @if end.is_none() && acted && responds && story.report.partitions_led > 0 {
             (parts::button(visitor, &undo, &format!("Let {} lead now", story.report.broker), false))
         }
     };
@@ -518,7 +518,7 @@ fn details(story: &IncidentStory) -> Markup {
                 table.table {
                     thead { tr {
                         th scope="col" { "Node" }
-                        th scope="col" { "Answer from " (story.report.broker) }
+                        th scope="col" { "Response from " (story.report.broker) }
                         th scope="col" { "Vote" }
                     } }
                     tbody { @for vote in &story.votes {

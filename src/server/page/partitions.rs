@@ -40,7 +40,7 @@ pub(super) const PROBLEMS: [(PartitionProblem, &str, &str); 5] = [
     (
         PartitionProblem::Offline,
         "offline",
-        "Without a leader that answers",
+        "Without a leader that responds",
     ),
     (
         PartitionProblem::UnderMinIsr,
@@ -285,7 +285,7 @@ fn headline(
             .map(|target| format!("would stop without {target}").replace(':', " ")),
         filter.reassigning.then(|| format!("{is} being reassigned")),
         problem.map(|problem| match problem {
-            PartitionProblem::Offline => format!("{has} no leader that answers"),
+            PartitionProblem::Offline => format!("{has} no leader that responds"),
             PartitionProblem::UnderMinIsr => format!("{refuses} writes with acks=all"),
             PartitionProblem::AtMinIsr => format!("{is} at min ISR"),
             PartitionProblem::UnderReplicated => format!("{has} a replica that is not in sync"),
@@ -431,7 +431,7 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
                 b.tile.stopped[is_silent] { (broker) span.visually-hidden { " leads" } }
             } @else { (broker_link(broker)) }
             @if is_silent {
-                " " span.bad { "no answer" }
+                " " span.bad { "no response" }
             } @else if let Some(kind) = findings.get(&broker) {
                 " " span.bad {
                     (render::sentences::finding_label(*kind))

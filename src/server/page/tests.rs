@@ -100,7 +100,7 @@ fn site(metadata: ClusterMetadata) -> Site {
     site_with_finding(metadata, None)
 }
 
-/// All brokers answer, but the nodes have this finding about b1.
+/// All brokers respond, but the nodes have this finding about b1.
 fn site_with_finding(metadata: ClusterMetadata, finding: Option<FindingKind>) -> Site {
     let monitor = SharedMonitor::default();
     let registered = metadata.brokers.clone();
@@ -118,7 +118,7 @@ fn site_with_finding(metadata: ClusterMetadata, finding: Option<FindingKind>) ->
     });
 
     monitor.with(|monitor| monitor.sample_brokers(NOW, 0, Duration::from_secs(10)));
-    let answers = ObservationView {
+    let responding = ObservationView {
         reachability: Reachability::Reachable,
         unchanged_for: Duration::ZERO,
         metadata_lag: MetadataLagState::CaughtUp,
@@ -130,7 +130,7 @@ fn site_with_finding(metadata: ClusterMetadata, finding: Option<FindingKind>) ->
         replicas: 3000,
         trouble: None,
         finding: if id == 1 { finding } else { None },
-        observations: BTreeMap::from([(NodeId(1), answers)]),
+        observations: BTreeMap::from([(NodeId(1), responding)]),
         ..BrokerView::silent(BrokerId(id), Duration::ZERO)
     });
 
@@ -333,7 +333,7 @@ async fn charts_show_what_is_known_and_say_what_is_not() {
         page.contains("Partitions that it leads, b52: now 10, highest 10."),
         "{page}"
     );
-    assert!(page.contains("Answer time, b52: now not known"), "{page}");
+    assert!(page.contains("Response time, b52: now not known"), "{page}");
     assert_eq!(
         page.matches("<path class=\"line\" d=\"M").count(),
         1,

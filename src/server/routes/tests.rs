@@ -289,7 +289,7 @@ async fn plain_text_from_other_machines_is_refused() {
 }
 
 #[tokio::test]
-async fn endless_answers_end_when_the_token_is_revoked() {
+async fn endless_responses_end_when_the_token_is_revoked() {
     let token = create_token().unwrap();
     let (change, people) = one_person("olga", UserRole::Operator, &token);
     let local = Visitor::new(Person("somebody".to_owned()), UserRole::Excluded);

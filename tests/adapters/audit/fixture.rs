@@ -31,7 +31,7 @@ pub(crate) fn options(dir: &Path) -> AuditOptions {
             node: NodeId(1),
             cluster: ClusterId("cluster-1".to_owned()),
         },
-        answer_within: Duration::from_secs(60),
+        respond_within: Duration::from_secs(60),
     }
 }
 

@@ -13,13 +13,13 @@ use tokio::net::{TcpListener, TcpStream};
 /// How the server treats one request.
 #[derive(Debug, Clone)]
 pub(crate) enum Manner {
-    /// Answers with this status line, these headers (each with its line end) and this body.
+    /// Responds with this status line, these headers (each with its line end) and this body.
     Says(&'static str, String, String),
-    /// Takes the request and never answers.
+    /// Takes the request and never responds.
     Hangs,
-    /// Answers one byte each 50 ms, for ever.
+    /// Responds with one byte each 50 ms, for ever.
     Drips,
-    /// Answers 200 MB; announced where a length is given, else in chunks.
+    /// Responds with 200 MB; announced where a length is given, else in chunks.
     Floods { announced: bool },
     /// Announces more than it sends, then closes.
     Breaks,

@@ -16,11 +16,11 @@ use super::{PATIENCE, next_turn, options, reviewer};
 
 const APPROVAL: &str = r#"{"assessment":"Fine.","because":[],"breaks":[],"verdict":"approve"}"#;
 
-/// Starts a server that gives these answers in order, and then repeats the last one.
-async fn server(answers: Vec<Manner>) -> Mock {
+/// Starts a server that gives these responses in order, and then repeats the last one.
+async fn server(responses: Vec<Manner>) -> Mock {
     let next = AtomicUsize::new(0);
     Mock::start(move |_| {
-        answers[next.fetch_add(1, Ordering::SeqCst).min(answers.len() - 1)].clone()
+        responses[next.fetch_add(1, Ordering::SeqCst).min(responses.len() - 1)].clone()
     })
     .await
 }
@@ -71,12 +71,12 @@ async fn only_refused_fields_change_and_stay_changed() {
         ("max_tokens max_tokens", "response_format temperature"),
         ("something", "max_tokens"),
     ] {
-        let mut answers: Vec<Manner> = named
+        let mut responses: Vec<Manner> = named
             .split(' ')
             .map(|field| refusal(json!({"message": "not supported", "param": field})))
             .collect();
-        answers.push(said(APPROVAL));
-        let mock = server(answers).await;
+        responses.push(said(APPROVAL));
+        let mock = server(responses).await;
         let model = reviewer(&mock.base_url);
         assert_eq!(failure(&model, "first").await, None);
         assert_eq!(failure(&model, "second").await, None);
@@ -149,7 +149,7 @@ async fn failing_server_gets_three_requests_and_counts_once() {
 }
 
 #[tokio::test]
-async fn half_an_answer_is_a_failure() {
+async fn half_a_response_is_a_failure() {
     for end in [
         json!({"error": {"code": 502}}),
         json!({"choices": [{"finish_reason": "error"}]}),

@@ -281,7 +281,7 @@ fn connect(first: &mut Node, second: &mut Node) {
 
 #[tokio::test]
 async fn next_node_repeats_nothing_and_loses_nothing() {
-    // The second answer comes after the next node has taken over.
+    // The second response comes after the next node has taken over.
     let reply = |number, _: &Received| {
         if number == 1 {
             Reply::Late(Duration::from_millis(700))

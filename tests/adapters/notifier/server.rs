@@ -1,5 +1,5 @@
-//! A local HTTP server in the place of Slack and the others. It records all requests and answers as
-//! a test wants.
+//! A local HTTP server in the place of Slack and the others. It records all requests and responds
+//! as a test wants.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(crate) struct Received {
     pub(crate) body: Json,
 }
 
-/// How the server answers a request.
+/// How the server responds to a request.
 pub(crate) enum Reply {
     Now(u16, &'static str),
     Late(Duration),

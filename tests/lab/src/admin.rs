@@ -20,7 +20,7 @@ use tanist_model::kafka::login::SaslMechanism;
 
 /// A controller needs up to 0.6 s for a request that changes 2,000 partitions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limits requests that only read. A stopped broker never answers them.
+/// Limits requests that only read. A stopped broker never responds to them.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Long, because brokers may still be busy with the hundreds of partitions of an earlier topic.
@@ -98,20 +98,20 @@ pub struct AdminClient {
 impl Cluster {
     /// Connects to the active controller. Asks each controller once, and fails if none is active.
     pub async fn admin_client(&self) -> Result<AdminClient, LabError> {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for address in self.controller_addresses() {
             match connect(address).await {
                 Ok(controller) => match controller.quorum(VIEW_TIMEOUT).await {
                     Ok(_) => return Ok(AdminClient { controller }),
-                    Err(error) => answers.push(error.to_string()),
+                    Err(error) => responses.push(error.to_string()),
                 },
-                Err(error) => answers.push(error.to_string()),
+                Err(error) => responses.push(error.to_string()),
             }
         }
 
         Err(LabError::Kafka {
             action: "find the active controller".to_owned(),
-            answer: answers.join("; "),
+            response: responses.join("; "),
         })
     }
 
@@ -130,21 +130,21 @@ impl Cluster {
         mechanism: SaslMechanism,
         password: Option<&str>,
     ) -> Result<(), LabError> {
-        let failed = |answer: String| LabError::Kafka {
+        let failed = |response: String| LabError::Kafka {
             action: "set a password".to_owned(),
-            answer,
+            response,
         };
         let broker = self.connect_any_broker().await?;
-        let answer = broker
+        let response = broker
             .set_password(secrets::USER, mechanism, password, CALL_TIMEOUT)
             .await;
-        match answer.map_err(|error| failed(error_chain(&error)))?.body {
+        match response.map_err(|error| failed(error_chain(&error)))?.body {
             Some(error) => Err(failed(error.to_string())),
             None => Ok(()),
         }
     }
 
-    /// Creates a topic and waits until each broker that answers reports all its replicas in sync.
+    /// Creates a topic and waits until each broker that responds reports all its replicas in sync.
     pub async fn create_topic(&self, plan: &TopicPlan) -> Result<TopicView, LabError> {
         self.request_topics(std::slice::from_ref(plan)).await?;
 
@@ -183,9 +183,9 @@ impl Cluster {
         let Some(first) = plans.first() else {
             return Ok(());
         };
-        let failed = |answer: String| LabError::Kafka {
+        let failed = |response: String| LabError::Kafka {
             action: format!("create topic {}", first.name),
-            answer,
+            response,
         };
 
         let mut topics = Vec::new();
@@ -223,11 +223,11 @@ impl Cluster {
         let deleted = broker.delete_topics(&[name.to_owned()], CALL_TIMEOUT).await;
         deleted.map(|_| ()).map_err(|error| LabError::Kafka {
             action: format!("delete topic {name}"),
-            answer: error_chain(&error),
+            response: error_chain(&error),
         })
     }
 
-    /// Waits until each broker that answers reports a leader and all replicas in sync for every
+    /// Waits until each broker that responds reports a leader and all replicas in sync for every
     /// partition.
     pub async fn await_in_sync(
         &self,
@@ -247,8 +247,8 @@ impl Cluster {
         }
     }
 
-    /// Returns a topic as the first broker that answers sees it. On a busy machine, all brokers can
-    /// miss a request.
+    /// Returns a topic as the first broker that responds sees it. On a busy machine, all brokers
+    /// can miss a request.
     pub async fn topic(&self, name: &str) -> Result<TopicView, LabError> {
         let wait = Wait::begin(format!("a broker to describe topic {name}"), CALL_TIMEOUT);
         loop {
@@ -256,7 +256,7 @@ impl Cluster {
                 return Ok(view);
             }
             wait.pause(POLL_INTERVAL, || {
-                "no broker has answered with it".to_owned()
+                "no broker has responded with it".to_owned()
             })
             .await?;
         }
@@ -264,30 +264,30 @@ impl Cluster {
 
     /// Returns all topics, as one broker sees them.
     pub async fn topics(&self) -> Result<Vec<TopicView>, LabError> {
-        let answer = self
+        let response = self
             .connect_any_broker()
             .await?
             .metadata(TopicFilter::All, CALL_TIMEOUT)
             .await;
         let failed = |error| LabError::Kafka {
             action: "list topics".to_owned(),
-            answer: error_chain(&error),
+            response: error_chain(&error),
         };
-        Ok(answer.map_err(failed)?.body.topics)
+        Ok(response.map_err(failed)?.body.topics)
     }
 
     /// Returns the reassignments that have not ended.
     pub async fn reassignments(&self) -> Result<Vec<Reassigning>, LabError> {
-        let answer = self
+        let response = self
             .connect_any_broker()
             .await?
             .reassignments(CALL_TIMEOUT)
             .await;
         let failed = |error| LabError::Kafka {
             action: "list reassignments".to_owned(),
-            answer: error_chain(&error),
+            response: error_chain(&error),
         };
-        Ok(answer.map_err(failed)?.body)
+        Ok(response.map_err(failed)?.body)
     }
 
     /// Waits until every broker lists all brokers. The requests go through the proxies, so this
@@ -301,12 +301,16 @@ impl Cluster {
                     .into_iter()
                     .map(|address| async move {
                         let connection = connect(address).await.ok()?;
-                        let answer = connection
+                        let response = connection
                             .metadata(TopicFilter::Brokers, VIEW_TIMEOUT)
                             .await
                             .ok()?;
-                        let mut ids: Vec<i32> =
-                            answer.body.brokers.iter().map(|broker| broker.id).collect();
+                        let mut ids: Vec<i32> = response
+                            .body
+                            .brokers
+                            .iter()
+                            .map(|broker| broker.id)
+                            .collect();
                         ids.sort_unstable();
                         Some(ids)
                     });
@@ -320,17 +324,17 @@ impl Cluster {
         }
     }
 
-    /// Returns each broker's view of the topic. Leaves out brokers that do not answer.
+    /// Returns each broker's view of the topic. Leaves out brokers that do not respond.
     pub async fn topic_views(&self, topic: &str) -> Vec<TopicView> {
         let names = [topic.to_owned()];
         let names = &names;
         let requests = self.direct_addresses().map(|address| async move {
             let connection = connect(address).await.ok()?;
-            let answer = connection
+            let response = connection
                 .metadata(TopicFilter::Named(names), VIEW_TIMEOUT)
                 .await
                 .ok()?;
-            answer
+            response
                 .body
                 .topics
                 .into_iter()
@@ -353,14 +357,14 @@ impl Cluster {
     pub(crate) async fn connect_any_broker(&self) -> Result<Connection, LabError> {
         let wait = Wait::begin("a broker to accept a connection", CALL_TIMEOUT);
         loop {
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             for address in self.direct_addresses() {
                 match connect(address).await {
                     Ok(connection) => return Ok(connection),
-                    Err(error) => answers.push(error_chain(&error)),
+                    Err(error) => responses.push(error_chain(&error)),
                 }
             }
-            wait.pause(POLL_INTERVAL, || answers.join("; ")).await?;
+            wait.pause(POLL_INTERVAL, || responses.join("; ")).await?;
         }
     }
 }
@@ -371,7 +375,7 @@ impl AdminClient {
     pub async fn fence(&self, broker: BrokerId, epoch: BrokerEpoch) -> Result<(), LabError> {
         let failed = |error: WireError| LabError::Kafka {
             action: format!("fence {broker}"),
-            answer: error_chain(&error),
+            response: error_chain(&error),
         };
         let quorum = self.controller.quorum(CALL_TIMEOUT).await.map_err(failed)?;
         let offset = quorum.body.high_watermark.unwrap_or_default();
@@ -384,10 +388,10 @@ impl AdminClient {
 
     /// Removes the broker's registration from the cluster (`UnregisterBroker`).
     pub async fn unregister(&self, broker: BrokerId) -> Result<(), LabError> {
-        let answer = self.controller.unregister(broker.0, CALL_TIMEOUT).await;
-        answer.map(|_| ()).map_err(|error| LabError::Kafka {
+        let response = self.controller.unregister(broker.0, CALL_TIMEOUT).await;
+        response.map(|_| ()).map_err(|error| LabError::Kafka {
             action: format!("unregister {broker}"),
-            answer: error_chain(&error),
+            response: error_chain(&error),
         })
     }
 
@@ -399,11 +403,11 @@ impl AdminClient {
     ) -> Result<(), LabError> {
         self.move_replica_last(broker, topic).await?;
         let partitions: Vec<TopicPartition> = topic_partitions(topic).collect();
-        let answer = self
+        let response = self
             .controller
             .elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT)
             .await;
-        check_outcomes("elect", answer.map(|answer| answer.body))
+        check_outcomes("elect", response.map(|response| response.body))
     }
 
     /// Gives all these settings the same value, or removes them, as another tool would.
@@ -414,8 +418,8 @@ impl AdminClient {
         value: Option<&str>,
     ) -> Result<(), LabError> {
         let settings: Vec<_> = names.iter().map(|name| (*name, value)).collect();
-        let answer = match self.controller.alter(owner, &settings, CALL_TIMEOUT).await {
-            Ok(answer) => match answer.body.iter().find_map(|outcome| outcome.error) {
+        let response = match self.controller.alter(owner, &settings, CALL_TIMEOUT).await {
+            Ok(response) => match response.body.iter().find_map(|outcome| outcome.error) {
                 Some(error) => error.to_string(),
                 None => return Ok(()),
             },
@@ -424,14 +428,14 @@ impl AdminClient {
 
         Err(LabError::Kafka {
             action: format!("change the settings of {owner:?}"),
-            answer,
+            response,
         })
     }
 
     /// Makes the first replica of each partition its leader. It is no error if it leads already.
     pub async fn elect_preferred(&self, topic: &TopicView) -> Result<(), LabError> {
         let partitions: Vec<TopicPartition> = topic_partitions(topic).collect();
-        let answer = self
+        let response = self
             .controller
             .elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT)
             .await;
@@ -439,7 +443,7 @@ impl AdminClient {
             |outcome: &PartitionOutcome| outcome.error != Some(ResponseError::ElectionNotNeeded);
         check_outcomes(
             "elect",
-            answer.map(|answer| answer.body.into_iter().filter(needed).collect()),
+            response.map(|response| response.body.into_iter().filter(needed).collect()),
         )
     }
 
@@ -460,11 +464,11 @@ impl AdminClient {
     }
 
     async fn reassign(&self, orders: &[Order]) -> Result<(), LabError> {
-        let answer = self
+        let response = self
             .controller
             .reassign(orders, ReplicationFactorChange::Forbidden, CALL_TIMEOUT)
             .await;
-        check_outcomes("reassign", answer.map(|answer| answer.body))
+        check_outcomes("reassign", response.map(|response| response.body))
     }
 }
 
@@ -491,7 +495,7 @@ fn describe_views(views: &[TopicView]) -> String {
     };
 
     if views.is_empty() {
-        "no broker answered".to_owned()
+        "no broker responded".to_owned()
     } else {
         views.iter().map(describe).collect::<Vec<_>>().join("; ")
     }
@@ -520,13 +524,13 @@ fn reassignments(topic: &TopicView, change: impl Fn(&[i32]) -> Vec<i32>) -> Vec<
 
 fn check_outcomes(
     action: &str,
-    answer: Result<Vec<PartitionOutcome>, WireError>,
+    response: Result<Vec<PartitionOutcome>, WireError>,
 ) -> Result<(), LabError> {
-    let failed = |answer: String| LabError::Kafka {
+    let failed = |response: String| LabError::Kafka {
         action: action.to_owned(),
-        answer,
+        response,
     };
-    let outcomes = answer.map_err(|error| failed(error_chain(&error)))?;
+    let outcomes = response.map_err(|error| failed(error_chain(&error)))?;
     match outcomes
         .iter()
         .find_map(|outcome| outcome.error.map(|error| (&outcome.partition, error)))
@@ -597,7 +601,7 @@ mod tests {
 
     #[test]
     fn message_names_only_a_few_of_many_unsynced_partitions() {
-        assert_eq!(describe_views(&[]), "no broker answered");
+        assert_eq!(describe_views(&[]), "no broker responded");
         assert_eq!(
             describe_views(&[view(2, 0), view(2_000, 0)]),
             "2 in sync; 2000 in sync"

@@ -234,7 +234,7 @@ async fn send_and_print(dir: &Path, request: Request) -> Result<(), LabError> {
         }
         Reply::Refused(reason) => Err(LabError::Kafka {
             action: "change the cluster".to_owned(),
-            answer: reason,
+            response: reason,
         }),
     }
 }

@@ -183,9 +183,9 @@ impl Cluster {
         self.links.request_count(Route::Client(broker, listener))
     }
 
-    /// Like [`Self::broker_request_count`], for the bytes of the answers.
-    pub fn broker_answer_bytes(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
-        self.links.answer_bytes(Route::Client(broker, listener))
+    /// Like [`Self::broker_request_count`], for the bytes of the responses.
+    pub fn broker_response_bytes(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
+        self.links.response_bytes(Route::Client(broker, listener))
     }
 
     /// Returns how many connections a Tanist node has opened to brokers.
@@ -240,7 +240,7 @@ impl Cluster {
             .map(BrokerEpoch)
             .ok_or_else(|| LabError::Kafka {
                 action: format!("find the broker epoch of {broker}"),
-                answer: "its log contains no registration".to_owned(),
+                response: "its log contains no registration".to_owned(),
             })
     }
 

@@ -162,13 +162,13 @@ impl ControlServer {
                 .await
                 .map_err(LabError::socket("accept a command"))?;
             // An invalid command or a broken connection must not stop the cluster.
-            if let Ok(Request::Down) = self.answer(stream).await {
+            if let Ok(Request::Down) = self.respond(stream).await {
                 return Ok(());
             }
         }
     }
 
-    async fn answer(&self, mut stream: UnixStream) -> Result<Request, LabError> {
+    async fn respond(&self, mut stream: UnixStream) -> Result<Request, LabError> {
         let read = || LabError::socket("read a command");
         let mut line = String::new();
         BufReader::new(&mut stream)
@@ -188,7 +188,7 @@ impl ControlServer {
         stream
             .write_all(text.as_bytes())
             .await
-            .map_err(LabError::socket("answer a command"))?;
+            .map_err(LabError::socket("respond to a command"))?;
         Ok(request)
     }
 
@@ -294,23 +294,24 @@ fn fault_list(faults: &[Fault]) -> String {
 
 /// Asks the cluster in this folder and waits for its reply. Fails if no cluster runs there.
 pub async fn send_request(dir: &Path, request: &Request) -> Result<Reply, LabError> {
-    let no_answer = |error: String| {
-        LabError::Usage(format!("no cluster answers in {}: {error}", dir.display()))
+    let no_response = |error: String| {
+        LabError::Usage(format!("no cluster responds in {}: {error}", dir.display()))
     };
     let mut stream = UnixStream::connect(dir.join(SOCKET_FILE))
         .await
-        .map_err(|error| no_answer(error.to_string()))?;
-    let mut text = serde_json::to_string(request).map_err(|error| no_answer(error.to_string()))?;
+        .map_err(|error| no_response(error.to_string()))?;
+    let mut text =
+        serde_json::to_string(request).map_err(|error| no_response(error.to_string()))?;
     text.push('\n');
     stream
         .write_all(text.as_bytes())
         .await
-        .map_err(|error| no_answer(error.to_string()))?;
+        .map_err(|error| no_response(error.to_string()))?;
 
     let mut line = String::new();
     BufReader::new(stream)
         .read_line(&mut line)
         .await
-        .map_err(|error| no_answer(error.to_string()))?;
-    serde_json::from_str(&line).map_err(|error| no_answer(error.to_string()))
+        .map_err(|error| no_response(error.to_string()))?;
+    serde_json::from_str(&line).map_err(|error| no_response(error.to_string()))
 }

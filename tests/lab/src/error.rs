@@ -55,9 +55,9 @@ pub enum LabError {
     /// This machine lacks something that the fault needs. Tests report it and continue.
     #[error("skipped: {0}")]
     Skipped(String),
-    /// Kafka refused a request or did not answer.
-    #[error("cannot {action}: {answer}")]
-    Kafka { action: String, answer: String },
+    /// Kafka refused a request or did not respond.
+    #[error("cannot {action}: {response}")]
+    Kafka { action: String, response: String },
     #[error(transparent)]
     Measure(#[from] tanist_measure::MeasureError),
     #[error("{0}")]

@@ -29,7 +29,7 @@ enum StreamEvent {
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounts {
     pub(crate) all: AtomicU64,
-    pub(crate) answer_bytes: AtomicU64,
+    pub(crate) response_bytes: AtomicU64,
     /// The reassignments that wait in the proxy now.
     pub(crate) held: AtomicU64,
 }
@@ -129,7 +129,7 @@ async fn read(
                         .fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
                 } else {
                     counts
-                        .answer_bytes
+                        .response_bytes
                         .fetch_add(bytes as u64, Ordering::Relaxed);
                 }
                 StreamEvent::Bytes(clock::now() + mode.borrow().delay, chunk.split().freeze())

@@ -124,8 +124,8 @@ impl Link {
     }
 
     /// Returns how many bytes the target has sent on all connections.
-    pub(crate) fn answer_bytes(&self) -> u64 {
-        self.shared.requests.answer_bytes.load(Ordering::Relaxed)
+    pub(crate) fn response_bytes(&self) -> u64 {
+        self.shared.requests.response_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns whether a request waits in the proxy now. See [`LinkMode::holds_reassignments`].

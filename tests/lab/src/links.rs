@@ -168,8 +168,8 @@ impl Links {
         self.links.get(&route).map(Link::request_count)
     }
 
-    pub(crate) fn answer_bytes(&self, route: Route) -> Option<u64> {
-        self.links.get(&route).map(Link::answer_bytes)
+    pub(crate) fn response_bytes(&self, route: Route) -> Option<u64> {
+        self.links.get(&route).map(Link::response_bytes)
     }
 
     /// Returns a broker for which a reassignment waits in a proxy.

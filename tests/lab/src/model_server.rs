@@ -33,7 +33,7 @@ impl ModelServer {
     /// The value of `llm.answer_tokens_max` for this model.
     pub const ANSWER_TOKENS_MAX: u32 = 200;
 
-    /// Starts the server and waits until it answers. Returns `None` if it is not installed.
+    /// Starts the server and waits until it responds. Returns `None` if it is not installed.
     pub async fn start() -> Result<Option<Self>, LabError> {
         let cache = cache_folder()?;
         let server = cache.join("llama/bin/llama-server");

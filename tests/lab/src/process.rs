@@ -69,14 +69,14 @@ impl ProcessSpawner {
         let errors = file.try_clone().map_err(LabError::file("open", log))?;
         let mut command = child_command(std::process::id(), program);
         command.stdin(Stdio::null()).stdout(file).stderr(errors);
-        let (reply, answer) = mpsc::channel();
+        let (reply, response) = mpsc::channel();
         let gone = |_| io::Error::other("the thread that starts processes has ended");
 
         let child = self
             .requests
             .send(SpawnRequest { command, reply })
             .map_err(|_| gone(()))
-            .and_then(|()| answer.recv().map_err(|_| gone(()))?)
+            .and_then(|()| response.recv().map_err(|_| gone(()))?)
             .map_err(|source| LabError::ProgramMissing {
                 program: "setpriv",
                 package: "util-linux",

@@ -21,7 +21,7 @@ const PREVIEWERS: usize = 3;
 
 /// A node's health score falls by one in each second.
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a crowd of readers has got from a trio, and done to it.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -137,14 +137,14 @@ fn http_client() -> Result<Client, LabError> {
     install_ring();
     Client::builder()
         .no_proxy()
-        .timeout(ANSWER_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT)
         .build()
         .map_err(http_error)
 }
 
 async fn fetch(request: RequestBuilder) -> Result<(), LabError> {
-    let answer = async { request.send().await?.error_for_status()?.bytes().await };
-    answer.await.map(drop).map_err(http_error)
+    let response = async { request.send().await?.error_for_status()?.bytes().await };
+    response.await.map(drop).map_err(http_error)
 }
 
 fn http_error(error: reqwest::Error) -> LabError {

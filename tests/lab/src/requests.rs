@@ -1,7 +1,7 @@
 //! Requests that only the lab and tests send. The released program does not contain them: it can
 //! write no records, set no passwords, delete no topics and fence no brokers.
 //!
-//! The lab trusts its brokers, so the crate `kafka-protocol` decodes the answers.
+//! The lab trusts its brokers, so the crate `kafka-protocol` decodes the responses.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -30,8 +30,8 @@ use uuid::Uuid;
 use crate::Acks;
 use tanist_kafka_client::wire::reader::Reader;
 use tanist_kafka_client::wire::{
-    Answer, Api, Connection, Decoded, Malformed, ResponseError, TopicPartition, WireError, millis,
-    salt_password, topic_name,
+    Api, Connection, Decoded, Malformed, Response, ResponseError, TopicPartition, WireError,
+    millis, salt_password, topic_name,
 };
 use tanist_model::kafka::login::SaslMechanism;
 use tanist_platform::clock;
@@ -42,7 +42,7 @@ pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 /// Iterations of SCRAM for new passwords, which is Kafka's default.
 const SCRAM_ITERATIONS: u16 = 4_096;
 
-type Answered<T> = Result<Answer<T>, WireError>;
+type RequestResult<T> = Result<Response<T>, WireError>;
 
 /// The result of `Produce` for one partition.
 #[derive(Debug)]
@@ -110,12 +110,12 @@ pub trait LabRequests {
         records: &[(TopicPartition, Bytes)],
         acks: Acks,
         within: Duration,
-    ) -> Answered<Vec<Appended>> {
+    ) -> RequestResult<Vec<Appended>> {
         self.produce_waiting(records, acks, within, within).await
     }
 
     /// Like [`Self::produce`], but the broker waits for replicas only for `wait`, which must be
-    /// shorter than `within`. A partition whose replicas do not answer then returns
+    /// shorter than `within`. A partition whose replicas do not respond then returns
     /// `RequestTimedOut`, instead of delaying the other results.
     async fn produce_waiting(
         &self,
@@ -123,11 +123,11 @@ pub trait LabRequests {
         acks: Acks,
         wait: Duration,
         within: Duration,
-    ) -> Answered<Vec<Appended>>;
+    ) -> RequestResult<Vec<Appended>>;
 
     /// Reads records of one partition, without a fetch session. `within` must be longer than
     /// `from.wait`.
-    async fn fetch(&self, from: &FetchFrom, within: Duration) -> Answered<Fetched>;
+    async fn fetch(&self, from: &FetchFrom, within: Duration) -> RequestResult<Fetched>;
 
     /// Sets a user's password for a SCRAM mechanism, or removes it. Returns Kafka's error, if there
     /// is one.
@@ -137,14 +137,14 @@ pub trait LabRequests {
         mechanism: SaslMechanism,
         password: Option<&str>,
         within: Duration,
-    ) -> Answered<Option<ResponseError>>;
+    ) -> RequestResult<Option<ResponseError>>;
 
     /// Returns the first error of a topic, if there is one.
     async fn delete_topics(
         &self,
         names: &[String],
         within: Duration,
-    ) -> Answered<Option<ResponseError>>;
+    ) -> RequestResult<Option<ResponseError>>;
 
     /// Fences a broker: it leaves every ISR and loses its leaderships until its next heartbeat.
     ///
@@ -156,7 +156,7 @@ pub trait LabRequests {
         broker_epoch: i64,
         metadata_offset: i64,
         within: Duration,
-    ) -> Answered<()>;
+    ) -> RequestResult<()>;
 }
 
 impl LabRequests for Connection {
@@ -166,7 +166,7 @@ impl LabRequests for Connection {
         acks: Acks,
         wait: Duration,
         within: Duration,
-    ) -> Answered<Vec<Appended>> {
+    ) -> RequestResult<Vec<Appended>> {
         let mut batches = Vec::new();
         for (partition, value) in records {
             batches.push((partition.clone(), encode_batch(value, 1)?));
@@ -174,7 +174,7 @@ impl LabRequests for Connection {
         produce_batches(self, &batches, acks, wait, within).await
     }
 
-    async fn fetch(&self, from: &FetchFrom, within: Duration) -> Answered<Fetched> {
+    async fn fetch(&self, from: &FetchFrom, within: Duration) -> RequestResult<Fetched> {
         let partition = FetchPartition::default()
             .with_partition(from.partition)
             .with_current_leader_epoch(from.leader_epoch.unwrap_or(-1))
@@ -201,7 +201,7 @@ impl LabRequests for Connection {
         mechanism: SaslMechanism,
         password: Option<&str>,
         within: Duration,
-    ) -> Answered<Option<ResponseError>> {
+    ) -> RequestResult<Option<ResponseError>> {
         let name = StrBytes::from_string(user.to_owned());
         let number = if mechanism == SaslMechanism::ScramSha256 {
             1
@@ -250,7 +250,7 @@ impl LabRequests for Connection {
         &self,
         names: &[String],
         within: Duration,
-    ) -> Answered<Option<ResponseError>> {
+    ) -> RequestResult<Option<ResponseError>> {
         let topics = names
             .iter()
             .map(|name| DeleteTopicState::default().with_name(Some(topic_name(name))));
@@ -276,7 +276,7 @@ impl LabRequests for Connection {
         broker_epoch: i64,
         metadata_offset: i64,
         within: Duration,
-    ) -> Answered<()> {
+    ) -> RequestResult<()> {
         let request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(broker))
             .with_broker_epoch(broker_epoch)
@@ -303,7 +303,7 @@ pub(crate) async fn produce_batches(
     acks: Acks,
     wait: Duration,
     within: Duration,
-) -> Answered<Vec<Appended>> {
+) -> RequestResult<Vec<Appended>> {
     let mut by_topic: BTreeMap<&str, Vec<PartitionProduceData>> = BTreeMap::new();
     for (TopicPartition { topic, partition }, batch) in batches {
         let data = PartitionProduceData::default()
@@ -363,7 +363,7 @@ fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, M
         .flat_map(|topic| topic.partitions)
         .next();
     let partition =
-        partition.ok_or_else(|| reader.malformed("the partition is missing in the answer"))?;
+        partition.ok_or_else(|| reader.malformed("the partition is missing in the response"))?;
 
     // Kafka sends -1 for an offset that does not exist.
     let fetched = Fetched {

@@ -46,7 +46,7 @@ impl Testbed {
         if leaders.ne(planned) {
             return Err(LabError::Kafka {
                 action: format!("create topic {} with the planned leaders", plan.name),
-                answer: format!("{topic:?}"),
+                response: format!("{topic:?}"),
             });
         }
 
@@ -92,7 +92,7 @@ impl Testbed {
             println!("{}", read.replica_report.join("\n"));
             return Err(LabError::Kafka {
                 action: format!("read all acknowledged records of {topic}"),
-                answer: format!("these are lost: {:?}", read.lost),
+                response: format!("these are lost: {:?}", read.lost),
             });
         }
 

@@ -223,7 +223,7 @@ impl Trio {
         Ok(self.node(id)?.port.address())
     }
 
-    /// Starts `tanist run` for a node. Does not wait until it answers.
+    /// Starts `tanist run` for a node. Does not wait until it responds.
     pub fn start_node(&self, id: u8) -> Result<(), LabError> {
         let node = self.node(id)?;
         let tanist = self.options.program.display().to_string();
@@ -319,7 +319,7 @@ impl Trio {
         };
 
         let ended = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
-        let ended = ended.map_err(|_| failed(format!("no answer within {COMMAND_TIMEOUT:?}")))?;
+        let ended = ended.map_err(|_| failed(format!("no response within {COMMAND_TIMEOUT:?}")))?;
         let ended = ended.map_err(|error| failed(error.to_string()))?;
         Ok(CommandOutput {
             exit_code: ended.status.code().unwrap_or(-1),
@@ -328,7 +328,7 @@ impl Trio {
         })
     }
 
-    /// Runs `tanist status`. Returns `None` if the node does not answer.
+    /// Runs `tanist status`. Returns `None` if the node does not respond.
     pub async fn status(&self, id: u8) -> Option<Value> {
         self.run_command(id, &["status", "-o", "json"])
             .await
@@ -411,7 +411,7 @@ impl Trio {
         Ok(())
     }
 
-    /// Returns the status of the first node that answers.
+    /// Returns the status of the first node that responds.
     pub(crate) async fn first_status(&self) -> Option<Readiness> {
         for id in self.running_nodes() {
             if let Some(mut answer) = self.status(id).await {

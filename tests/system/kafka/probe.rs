@@ -80,12 +80,12 @@ impl Watch {
             .unwrap()
     }
 
-    /// Returns the longest time between two answered pings of a broker.
+    /// Returns the longest time between two ping responses of a broker.
     fn longest_gap(&self, broker: i32) -> Duration {
-        let answered_at = |observation: &Observation| {
+        let responded_at = |observation: &Observation| {
             let Fact::Ping {
                 broker: id,
-                outcome: PingOutcome::Answered { .. },
+                outcome: PingOutcome::Responded { .. },
                 ..
             } = &observation.fact
             else {
@@ -94,7 +94,7 @@ impl Watch {
             (id.0 == broker).then_some(observation.at)
         };
 
-        let times: Vec<_> = self.observations.iter().filter_map(answered_at).collect();
+        let times: Vec<_> = self.observations.iter().filter_map(responded_at).collect();
         assert!(
             times.len() >= 2,
             "broker {broker} was pinged {} times",
@@ -215,7 +215,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 } => missing.remove(&format!("opened {}", broker.0)),
                 Fact::Ping {
                     broker,
-                    outcome: PingOutcome::Answered { .. },
+                    outcome: PingOutcome::Responded { .. },
                     ..
                 } => missing.remove(&format!("pinged {}", broker.0)),
                 // Broker 3 leads all partitions.
@@ -259,7 +259,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::Sample(_)
                 | Fact::Copies(_)
                 | Fact::Forwarded { .. }
-                | Fact::LateAnswer(_)
+                | Fact::LateResponse(_)
                 | Fact::LeaderEpochEnds(_)
                 | Fact::Unavailable { .. }
                 | Fact::LogDirs(_)
@@ -370,11 +370,11 @@ async fn follower_describes_its_copy(watch: &Watch) {
     let record = [(TopicPartition::new(TOPIC, 0), Bytes::from_static(b"first"))];
     let deadline = clock::now() + PATIENCE;
     loop {
-        let answer = leader.produce(&record, Acks::All, WITHIN).await.unwrap();
-        if answer.body[0].offset.is_ok() {
+        let response = leader.produce(&record, Acks::All, WITHIN).await.unwrap();
+        if response.body[0].offset.is_ok() {
             break;
         }
-        assert!(clock::now() < deadline, "{answer:?}");
+        assert!(clock::now() < deadline, "{response:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 
@@ -439,11 +439,11 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
     let (refused_at, error) = watch.until("a refused connection", new_connection).await;
     assert_eq!(error, Some(ProbeError::ClosedEarly));
     watch
-        .until("an answer on the open connection", |observation| {
+        .until("a response on the open connection", |observation| {
             let Fact::Ping {
                 broker: BrokerId(1),
                 sent_at,
-                outcome: PingOutcome::Answered { .. },
+                outcome: PingOutcome::Responded { .. },
                 ..
             } = &observation.fact
             else {
@@ -508,7 +508,7 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
 
     for other in [1, 2] {
         let gap = watch.longest_gap(other);
-        println!("longest gap between answered pings of broker {other}: {gap:?}");
+        println!("longest gap between ping responses of broker {other}: {gap:?}");
         assert!(gap < Duration::from_secs(1), "broker {other}: {gap:?}");
     }
 }
@@ -570,12 +570,12 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
     let resumed = clock::timestamp();
     watch
         .until(
-            "broker 2 answers a ping that was sent after it resumed",
+            "broker 2 responds to a ping that was sent after it resumed",
             |observation| {
                 let Fact::Ping {
                     broker: BrokerId(2),
                     sent_at,
-                    outcome: PingOutcome::Answered { .. },
+                    outcome: PingOutcome::Responded { .. },
                     ..
                 } = &observation.fact
                 else {
@@ -588,7 +588,7 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
 
     for other in [1, 3] {
         let gap = watch.longest_gap(other);
-        println!("longest gap between answered pings of broker {other}: {gap:?}");
+        println!("longest gap between ping responses of broker {other}: {gap:?}");
         assert!(gap < Duration::from_secs(1), "broker {other}: {gap:?}");
     }
 }
@@ -619,7 +619,7 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
         .await;
 
     println!(
-        "the next controller answered {:?} after the kill",
+        "the next controller responded {:?} after the kill",
         next.since(killed)
     );
     let admin = watch.admin().await;

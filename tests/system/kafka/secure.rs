@@ -214,11 +214,11 @@ async fn connect(
     };
     let connection = Connection::open(peer, &options).await?;
 
-    // A listener with SASL answers the first request without a login.
+    // A listener with SASL responds to the first request without a login.
     connection
         .metadata(TopicFilter::Brokers, PATIENCE)
         .await
-        .map(|_answer| connection)
+        .map(|_response| connection)
 }
 
 async fn every_mechanism_works(cluster: &Cluster) {
@@ -543,7 +543,7 @@ fn reaches_all_brokers(status: &Value, id: u8) -> bool {
 
 /// Each node has more than 15 connections. If each session of 5 s ended with a closed connection, a
 /// node would open at least 90 new ones within 30 s. A busy machine also replaces some connections
-/// that answer late.
+/// that respond late.
 const NEW_CONNECTIONS_MAX: u64 = 2 * CALM.as_secs();
 
 /// No node may report a finding or lose its connections, although each session ends after 5 s.

@@ -13,9 +13,9 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use strum::IntoEnumIterator as _;
 use tanist_kafka_client::wire::{
-    Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation, Options,
-    Order, PartitionView, ReplicaSide, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
-    TopicPartition, TopicView, WireError,
+    Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation, Options, Order,
+    PartitionView, ReplicaSide, ReplicationFactorChange, Response, ResponseError, Rights,
+    TopicFilter, TopicPartition, TopicView, WireError,
 };
 use tanist_lab::requests::{FetchFrom, METADATA_TOPIC_ID};
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
@@ -86,12 +86,12 @@ impl KafkaConnections {
 
     async fn topic(&self) -> TopicView {
         let names = [TOPIC.to_owned()];
-        let answer = self
+        let response = self
             .any()
             .metadata(TopicFilter::Named(&names), WITHIN)
             .await
             .unwrap();
-        answer.body.topics.into_iter().next().unwrap()
+        response.body.topics.into_iter().next().unwrap()
     }
 
     async fn partition(&self, index: i32) -> PartitionView {
@@ -126,10 +126,10 @@ fn at(partition: i32) -> TopicPartition {
     TopicPartition::new(TOPIC, partition)
 }
 
-fn body<T>(answer: Result<Answer<T>, WireError>) -> T {
-    let answer = answer.unwrap();
-    assert_eq!(answer.throttled_for, None);
-    answer.body
+fn body<T>(response: Result<Response<T>, WireError>) -> T {
+    let response = response.unwrap();
+    assert_eq!(response.throttled_for, None);
+    response.body
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -532,7 +532,7 @@ async fn reorder_that_drops_a_replica_is_refused(kafka: &KafkaConnections) {
         .reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN)
         .await;
     let code = match result {
-        Ok(answer) => answer.body[0].error,
+        Ok(response) => response.body[0].error,
         Err(error) => error.code(),
     };
 
@@ -793,13 +793,13 @@ async fn dead_broker_leaves_every_isr_with_one_request(kafka: &KafkaConnections)
     assert!(!orders.is_empty(), "{topic:?}");
     for time in 1..=3 {
         let sent_at = clock::now();
-        for answer in body(
+        for response in body(
             kafka
                 .any()
                 .reassign(&orders, ReplicationFactorChange::Allowed, WITHIN)
                 .await,
         ) {
-            assert_eq!(answer.error, None, "{answer:?}");
+            assert_eq!(response.error, None, "{response:?}");
         }
 
         let after = eventually("broker 3 is in no ISR", || async {

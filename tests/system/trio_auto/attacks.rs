@@ -194,13 +194,13 @@ async fn is_alive(address: SocketAddr) -> bool {
         stream
             .write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
             .await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        std::io::Result::Ok(answer.starts_with("HTTP/1.1 200"))
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        std::io::Result::Ok(response.starts_with("HTTP/1.1 200"))
     };
     timeout(Duration::from_secs(1), asked)
         .await
-        .is_ok_and(|answer| answer.is_ok_and(|is_fine| is_fine))
+        .is_ok_and(|response| response.is_ok_and(|is_fine| is_fine))
 }
 
 fn peak_memory_kb(pid: u32) -> u64 {

@@ -48,8 +48,8 @@ async fn fill(testbed: &AutoTestbed, topic: &str) {
             TopicPartition::new(topic, partition),
             Bytes::from(vec![b'x'; RECORD_BYTES]),
         )];
-        let answer = leader.produce(&record, Acks::All, WITHIN).await.unwrap();
-        assert!(answer.body[0].offset.is_ok(), "{answer:?}");
+        let response = leader.produce(&record, Acks::All, WITHIN).await.unwrap();
+        assert!(response.body[0].offset.is_ok(), "{response:?}");
     }
 }
 
@@ -272,7 +272,7 @@ async fn return_broker(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     let batches = batches(testbed, loaded, follower, &back).await;
     let dead = NodeId(leader.into());
 
-    // If Kafka answers too late, the second batch is sent twice.
+    // If Kafka responds too late, the second batch is sent twice.
     let [(BATCH_PARTITIONS, first), rest @ ..] = batches.as_slice() else {
         panic!("{batches:?}")
     };

@@ -143,7 +143,7 @@ impl Forecast {
     }
 }
 
-/// Returns whether a broker was late with its answers, its records or the metadata log.
+/// Returns whether a broker was late with its responses, its records or the metadata log.
 fn has_stalled(candidate: &Candidate) -> bool {
     match candidate.result {
         CandidateResult::Score(score) => score.health_permille > 0 || score.lag == Lag::Behind,

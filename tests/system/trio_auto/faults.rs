@@ -66,7 +66,7 @@ pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &AutoTes
     testbed.end(loaded).await;
 }
 
-/// Each answer of the surviving brokers to Tanist takes 300 ms.
+/// Each response of the surviving brokers to Tanist takes 300 ms.
 pub(crate) async fn killed_leader_is_replaced_by_slow_brokers(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("slow-survivors").await;
     let delays: [Fault; 3] = NODE_IDS.map(|node| {

@@ -209,7 +209,7 @@ pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &AutoTestbed)
             status
                 .alerts
                 .iter()
-                .any(|alert| alert.key == "slow-answers")
+                .any(|alert| alert.key == "slow-responses")
         })
         .await;
 
@@ -220,7 +220,7 @@ pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &AutoTestbed)
     let ticket = status
         .alerts
         .iter()
-        .find(|alert| alert.key == "slow-answers")
+        .find(|alert| alert.key == "slow-responses")
         .unwrap();
 
     assert!(

@@ -43,7 +43,7 @@ pub(crate) async fn busy_topic_gets_its_plan_before_idle_ones(testbed: &AutoTest
     let quiet = TopicPlan::led_by("quiet", VICTIM, 6, &brokers);
     let quiet = testbed.create_as_planned(&quiet).await.unwrap();
 
-    // With this topic, those of the victim no longer fit into one answer of a broker.
+    // With this topic, those of the victim no longer fit into one response of a broker.
     let mut replicas = vec![vec![BrokerId(4)]; 2_000];
     replicas.push(vec![VICTIM]);
     let wide = TopicPlan {

@@ -180,8 +180,8 @@ pub(crate) async fn recovery_follows_a_failover(testbed: &AutoTestbed) {
     testbed.verified().await;
 }
 
-/// b1 has the only complete copy and answers, but is cut off from the controllers.
-pub(crate) async fn fenced_broker_that_answers_keeps_its_copy(testbed: &AutoTestbed) {
+/// b1 has the only complete copy and responds, but is cut off from the controllers.
+pub(crate) async fn fenced_broker_that_responds_keeps_its_copy(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     create_topic(cluster, ORDERS, &[B1, B2], 1).await;
     await_known_topics(testbed).await;
@@ -731,7 +731,7 @@ async fn await_leader(cluster: &Cluster, topic: &str, leader: BrokerId) {
     .await;
 }
 
-/// Waits until a condition holds for all partitions of a topic, on each broker that answers.
+/// Waits until a condition holds for all partitions of a topic, on each broker that responds.
 async fn await_partitions(
     cluster: &Cluster,
     topic: &str,

@@ -32,7 +32,7 @@ const SHORT: Duration = Duration::from_secs(5);
 const UNTIL_FENCED: Duration = Duration::from_secs(13);
 const LONG: Duration = Duration::from_secs(70);
 
-/// The read-back waits a second for the broker that is cut off. Waiting for its answer to the
+/// The read-back waits a second for the broker that is cut off. Waiting for its response to the
 /// request would take 7 s.
 const DELAY_MAX: Duration = Duration::from_secs(4);
 
@@ -154,7 +154,7 @@ async fn force_race(testbed: &AutoTestbed, name: &str, connection: Connection) {
 
     let holder = freeze_with_request(testbed, connection).await;
     if connection == Connection::StaysOpen {
-        await_late_answer(testbed, &loaded).await;
+        await_late_response(testbed, &loaded).await;
     }
 
     // Tanist cannot repair anything while the victim is dead, so this reading misses no loss.
@@ -303,7 +303,7 @@ async fn assert_no_repair(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     );
 }
 
-async fn await_late_answer(testbed: &AutoTestbed, loaded: &LoadedTopic) {
+async fn await_late_response(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     let has_ended = |records: &[AuditEntry]| {
         records
             .iter()

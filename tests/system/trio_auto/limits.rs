@@ -114,7 +114,7 @@ async fn probe_error_is_reported(testbed: &AutoTestbed) {
         .join(" ");
 
     assert!(
-        text.contains("(no answer): check that Kafka is running"),
+        text.contains("(no response): check that Kafka is running"),
         "{}",
         output.stdout
     );

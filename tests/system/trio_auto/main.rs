@@ -364,7 +364,7 @@ const LAST_COPY_AFTER_FAILOVER: Group = Group {
 
 const FENCED_LAST_COPY: Group = Group {
     name: "fenced-last-copy",
-    cases: &[case!(last_copy::fenced_broker_that_answers_keeps_its_copy)],
+    cases: &[case!(last_copy::fenced_broker_that_responds_keeps_its_copy)],
     ..LAST_COPY
 };
 

@@ -1,8 +1,8 @@
 //! With the recommended timeouts, a broker soon repeats a request that the controller has not
-//! answered. A fast failover that runs twice must cost no replica.
+//! responded. A fast failover that runs twice must cost no replica.
 //!
 //! The controllers' logs show how often the request has run. Tanist sends no second fast failover
-//! after an unanswered one, so each further run is a repetition by the broker.
+//! after one without a response, so each further run is a repetition by the broker.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -31,15 +31,15 @@ const STAYS_ACTIVE: Duration = Duration::from_secs(3);
 const IS_REPLACED: Duration = Duration::from_secs(9);
 
 const ROUNDS: [(Moment, Duration); 4] = [
-    (Moment::BeforeAnswer, STAYS_ACTIVE),
+    (Moment::BeforeResponse, STAYS_ACTIVE),
     (Moment::BeforeRequest, STAYS_ACTIVE),
-    (Moment::BeforeAnswer, IS_REPLACED),
+    (Moment::BeforeResponse, IS_REPLACED),
     (Moment::BeforeRequest, IS_REPLACED),
 ];
 
 /// After this time, Kafka has fenced the victim, and Tanist has nothing left to send.
 const SENT_WITHIN: Duration = Duration::from_secs(12);
-/// Short, because the controller must stop between running the request and answering it.
+/// Short, because the controller must stop between running the request and responding to it.
 const TRIGGER_INTERVAL: Duration = Duration::from_millis(1);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -51,7 +51,7 @@ enum Moment {
     /// The request waits in a connection that the broker gives up, so it can run after its cancel.
     BeforeRequest,
     /// The controller has run the request.
-    BeforeAnswer,
+    BeforeResponse,
 }
 
 pub(crate) fn cluster() -> ClusterOptions {
@@ -155,7 +155,7 @@ async fn play_round(testbed: &AutoTestbed, moment: Moment, pause: Duration, befo
     loop {
         let has_come = match moment {
             Moment::BeforeRequest => cluster.held_reassignment().is_some(),
-            Moment::BeforeAnswer => failover_runs(log.read()) > 0,
+            Moment::BeforeResponse => failover_runs(log.read()) > 0,
         };
         if has_come {
             break;

@@ -110,7 +110,7 @@ pub(crate) async fn await_replicas(testbed: &AutoTestbed, before: &Replicas) {
     .await;
 }
 
-/// After an unanswered request, Tanist holds the failback back for two minutes.
+/// After a request without a response, Tanist holds the failback back for two minutes.
 pub(crate) async fn await_no_open_request(testbed: &AutoTestbed) {
     let deadline = clock::now() + Duration::from_mins(2) + PATIENCE;
     loop {

@@ -88,7 +88,7 @@ impl<'a> Machines<'a> {
     }
 
     /// Restarts what the call asks for, until it ends. A second request for a process is never
-    /// answered.
+    /// served.
     async fn serve(&mut self, mut call: Child) -> ExitStatus {
         loop {
             let count = self.restarted.len();

@@ -90,7 +90,7 @@ pub(crate) async fn burst_of_acks_one_survives_two_pauses(testbed: &AutoTestbed)
     testbed.end(loaded).await;
 }
 
-/// Returns whether the guard has ruled on a failover of a broker that does not answer.
+/// Returns whether the guard has ruled on a failover of a broker that does not respond.
 fn decided_about_silence(records: &[AuditEntry]) -> bool {
     records.iter().any(|entry| {
         let Body::Decided(decision) = &entry.record.body else {

@@ -675,9 +675,9 @@ async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
             .map(|number| (TopicPartition::new("large", number), point))
             .collect();
         for _ in 0..200_000 / REAL_PARTITIONS {
-            let answer = connection.look_up(&points, PATIENCE).await.unwrap();
-            assert_eq!(answer.body.len(), points.len());
-            busy += answer.round_trip;
+            let response = connection.look_up(&points, PATIENCE).await.unwrap();
+            assert_eq!(response.body.len(), points.len());
+            busy += response.round_trip;
         }
     }
 

@@ -77,9 +77,9 @@ impl Prometheus {
         let url = format!("http://{}/api/v1/query", self.address);
         let url = reqwest::Url::parse_with_params(&url, [("query", expression)]).unwrap();
         until(expression, PATIENCE, async || {
-            let answer: Value = serde_json::from_str(&get(url.as_str()).await?.1).ok()?;
-            assert_ne!(answer["status"], "error", "{expression}: {answer}");
-            answer["data"]["result"]
+            let response: Value = serde_json::from_str(&get(url.as_str()).await?.1).ok()?;
+            assert_ne!(response["status"], "error", "{expression}: {response}");
+            response["data"]["result"]
                 .as_array()
                 .filter(|result| !result.is_empty())
                 .map(|_| ())
@@ -112,10 +112,10 @@ fn dashboard_queries() -> Vec<String> {
         .collect()
 }
 
-/// Returns the status and the body, or `None` if nothing answers.
+/// Returns the status and the body, or `None` if nothing responds.
 async fn get(url: &str) -> Option<(u16, String)> {
-    let answer = reqwest::get(url).await.ok()?;
-    Some((answer.status().as_u16(), answer.text().await.ok()?))
+    let response = reqwest::get(url).await.ok()?;
+    Some((response.status().as_u16(), response.text().await.ok()?))
 }
 
 #[test]

@@ -370,7 +370,7 @@ fn mistakes_of_a_first_compose_file_are_named() {
 
         // The broker advertises the address of its proxy.
         let listener = Listener::Tanist(NodeId(1));
-        let answering = cluster
+        let responding = cluster
             .direct_broker_address(BrokerId(1), listener)
             .unwrap();
         let advertised = cluster.bootstrap(listener)[0];
@@ -387,13 +387,13 @@ fn mistakes_of_a_first_compose_file_are_named() {
             run(&[
                 "doctor",
                 "--bootstrap-server",
-                &format!("PLAINTEXT://{answering},"),
+                &format!("PLAINTEXT://{responding},"),
             ])
         };
-        let problem = format!("{answering} answers, but tells clients to use {advertised}");
+        let problem = format!("{responding} responds, but tells clients to use {advertised}");
         assert!(doctor().contains(&problem), "{}", doctor());
         let temporary = tempfile::tempdir().unwrap();
-        let watch = Watch::start(answering, temporary.path());
+        let watch = Watch::start(responding, temporary.path());
         let page = watch
             .await_page("Kafka advertises an address that Tanist cannot reach")
             .await;

@@ -13,7 +13,7 @@ use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, Surv
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, LogEndOffset, MetadataReading, Observation, OffsetsReading,
+    CopiesReading, CopyResponse, Fact, LogEndOffset, MetadataReading, Observation, OffsetsReading,
     ReadScope,
 };
 use tanist_model::fixture::b;
@@ -122,11 +122,11 @@ impl Trial {
         self.change_partition(|_| {});
     }
 
-    fn answer(&mut self, broker: i32, answer: CopyAnswer) {
+    fn respond(&mut self, broker: i32, response: CopyResponse) {
         self.note(Fact::Copies(CopiesReading {
             broker: b(broker),
             sent_at: self.now,
-            copies: Arc::new([(ID, (LeaderEpoch(3), answer))].into()),
+            copies: Arc::new([(ID, (LeaderEpoch(3), response))].into()),
         }));
     }
 
@@ -140,7 +140,7 @@ impl Trial {
             high_watermark: Offset(watermark),
             open_transactions: Some(Vec::new()),
         };
-        self.answer(broker, CopyAnswer::Described(copy));
+        self.respond(broker, CopyResponse::Described(copy));
     }
 
     fn plan(&self) -> Result<ChangePlan, ChangeRefusal> {
@@ -210,7 +210,7 @@ fn loss_is_unknown_if_the_last_follower_has_lost_its_log() {
 #[test]
 fn loss_is_unknown_if_the_missing_replicas_could_acknowledge() {
     let mut trial = Trial::with_copies(2, 5_000);
-    trial.answer(2, CopyAnswer::NoAnswer);
+    trial.respond(2, CopyResponse::NoResponse);
     assert_eq!(trial.losses(), [(3, Loss::Unknown)]);
 }
 
@@ -229,7 +229,7 @@ fn loss_is_unknown_to_a_node_that_has_started_later() {
 #[test]
 fn copy_without_known_epochs_prevents_a_plan() {
     let mut trial = Trial::with_copies(2, 5_000);
-    trial.answer(2, CopyAnswer::Denied);
+    trial.respond(2, CopyResponse::Denied);
     assert_eq!(trial.obstacles(), [RecoveryObstacle::EpochsDenied]);
 }
 
@@ -279,9 +279,9 @@ fn recovery_stops_if_a_broker_returns_or_another_one_wins() {
 }
 
 #[test]
-fn recovery_stops_if_a_silent_replica_answers() {
+fn recovery_stops_if_a_silent_replica_responds() {
     let mut trial = Trial::with_copies(2, 5_000);
-    trial.answer(3, CopyAnswer::NoAnswer);
+    trial.respond(3, CopyResponse::NoResponse);
     let plan = trial.plan().unwrap();
     assert_eq!(recovery_stop(&plan, 0, &trial.readings), None);
 

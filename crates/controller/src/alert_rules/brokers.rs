@@ -1,4 +1,4 @@
-//! Alerts about brokers: outages, pauses, slow answers and new connections, and about Kafka's
+//! Alerts about brokers: outages, pauses, slow responses and new connections, and about Kafka's
 //! controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +56,7 @@ const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 /// How often a broker may fail within a day before that is a ticket, even if it returns each time.
 const FAILURES_MAX: usize = 2;
 
-/// How long brokers may answer or copy slowly. A burst of requests ends sooner.
+/// How long brokers may respond or copy slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
 
 /// The sessions of clients can end before a node logs in again. Writes that have stopped even
@@ -296,9 +296,9 @@ fn failed_broker<'a>(
     let keeps_pausing = health.keeps_pausing();
     let found = health.finding.as_ref();
 
-    // Tanist waits until the broker is stable, but people should know at once that it answers.
+    // Tanist waits until the broker is stable, but people should know at once that it responds.
     let has_returned = cause.has_stopped()
-        && (health.answers()
+        && (health.responds()
             || found.is_some_and(|finding| is_still_back(finding, snapshot, policy)));
     let kind = current_kind(broker, cause, health, snapshot);
     let unreplicated_records = health
@@ -317,10 +317,10 @@ fn failed_broker<'a>(
         .outage(broker)
         .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
 
-    let lasting = found.filter(|finding| !has_returned || can_last_while_answering(finding.kind));
+    let lasting = found.filter(|finding| !has_returned || can_last_while_responding(finding.kind));
     let recovery = match lasting {
         _ if snapshot.reaches_other_cluster() => Recovery::Down,
-        // If it has paused again, it will answer soon.
+        // If it has paused again, it will respond soon.
         Some(finding) if !keeps_pausing || finding.unreachable_for > FENCED_WITHIN => {
             Recovery::Down
         }
@@ -419,12 +419,12 @@ fn approval_deadline_wall_ms(
 }
 
 /// Returns whether a broker has recovered, and neither a node nor Kafka sees a new failure. Late
-/// answers or missing votes are enough to bring back the finding of its old one.
+/// responses or missing votes are enough to bring back the finding of its old one.
 fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     let has_recovered = snapshot
         .outage(finding.broker)
         .is_some_and(|outage| outage.phase == Phase::Recovering)
-        || answers_most_nodes(finding.broker, snapshot, policy);
+        || responds_to_most_nodes(finding.broker, snapshot, policy);
     let is_any_probe_failing = finding
         .votes
         .values()
@@ -433,10 +433,14 @@ fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> boo
     has_recovered && !is_any_probe_failing && snapshot.metadata.is_active(finding.broker)
 }
 
-/// Like `BrokerHealth::answers`, but nodes that abstain count too. An overloaded node can miss an
-/// answer, but does not invent one.
-pub(super) fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let answered = snapshot
+/// Like `BrokerHealth::responds`, but nodes that abstain count too. An overloaded node can miss a
+/// response, but does not invent one.
+pub(super) fn responds_to_most_nodes(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let responded = snapshot
         .reports
         .values()
         .filter(|received| received.age <= policy.limits.report_age_max)
@@ -449,7 +453,7 @@ pub(super) fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: 
         })
         .count();
 
-    answered > snapshot.voters.len() / 2
+    responded > snapshot.voters.len() / 2
 }
 
 /// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
@@ -462,7 +466,7 @@ pub(super) fn is_still_slow_follower(broker: BrokerId, snapshot: &Snapshot) -> b
 }
 
 /// Returns whether a broker that has returned after a stop can still have this kind of problem.
-fn can_last_while_answering(kind: FindingKind) -> bool {
+fn can_last_while_responding(kind: FindingKind) -> bool {
     kind.is_gray()
         || matches!(
             kind,
@@ -473,14 +477,14 @@ fn can_last_while_answering(kind: FindingKind) -> bool {
 /// Returns whether a broker's disks may be needed.
 ///
 /// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
-/// answers.
+/// responds.
 fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) -> BrokerData {
     let metadata = &snapshot.metadata;
     let working: BTreeSet<BrokerId> = metadata
         .brokers
         .keys()
         .copied()
-        .filter(|other| *other != broker && health.of(*other).answers())
+        .filter(|other| *other != broker && health.of(*other).responds())
         .collect();
 
     let mut data = BrokerData::Copied;
@@ -951,7 +955,7 @@ pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = A
 }
 
 /// Describes brokers that are so slow that clients notice it. That is also true during their
-/// incidents, whose alerts end when the brokers answer and are in sync.
+/// incidents, whose alerts end when the brokers respond and are in sync.
 pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
@@ -966,7 +970,7 @@ pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProbl
         .brokers
         .keys()
         .filter(|broker| !maintenance.contains(broker))
-        .filter_map(|&broker| Some((broker, health.of(broker).slow_answers?)))
+        .filter_map(|&broker| Some((broker, health.of(broker).slow_responses?)))
         .collect();
 
     // The alert about a finding says more.
@@ -983,7 +987,7 @@ pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProbl
             && is_slower_than_most(*broker, snapshot, policy)
     });
     let text = slow_brokers(&slow, to_demote.collect(), &late_followers);
-    Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
+    Some(AlertProblem::ticket("slow-responses", text, SLOW_MAX))
 }
 
 /// Returns the brokers that have no alert of their own and are not in maintenance.
@@ -1054,7 +1058,7 @@ pub(super) fn logins_refused_by_some(situation: Situation<'_>) -> BTreeMap<Broke
         if let Some(failure) = login_failure(broker, snapshot, policy) {
             refusing.insert(broker, failure);
         } else {
-            is_accepted |= situation.health.of(broker).answers();
+            is_accepted |= situation.health.of(broker).responds();
         }
     }
 

@@ -63,7 +63,7 @@ pub(super) fn full_disk_problems(situation: Situation<'_>) -> Vec<AlertProblem> 
     problems
 }
 
-/// The brokers that had a failed log directory when they last answered.
+/// The brokers that had a failed log directory when they last responded.
 pub(super) struct FailedLogDirs<'a> {
     brokers: BTreeMap<BrokerId, &'a BrokerLogDirs>,
     metadata: &'a ClusterMetadata,

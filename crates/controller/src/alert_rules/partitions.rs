@@ -188,7 +188,7 @@ pub(super) fn stopped_in_other_alerts(
                 situation.state.cause_of(incident),
                 FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
             )
-            && !situation.health.of(*broker).answers()
+            && !situation.health.of(*broker).responds()
     });
     needed
 }
@@ -205,7 +205,7 @@ fn ids_with(
 
 /// Describes partitions that do not work although no broker has an incident.
 ///
-/// If no broker has answered since Tanist started, it does not know their addresses, so there are
+/// If no broker has responded since Tanist started, it does not know their addresses, so there are
 /// no new incidents.
 pub(super) fn cluster_problem(
     situation: Situation<'_>,
@@ -273,7 +273,7 @@ pub(super) fn cluster_problem(
     if (outages.is_empty() || is_other_cluster || is_cluster_unknown)
         && let Some(error) = error
     {
-        let level = if error == ProbeError::NoAnswer {
+        let level = if error == ProbeError::NoResponse {
             AlertLevel::Page
         } else {
             AlertLevel::Ticket
@@ -308,8 +308,8 @@ fn metadata_error(situation: Situation<'_>) -> Option<ProbeError> {
     })?;
 
     // While the last metadata is recent enough, a failed request matters only if no broker has
-    // answered.
-    if !missing.contains(&MissingData::ClusterMetadata) && error != ProbeError::NoAnswer {
+    // responded.
+    if !missing.contains(&MissingData::ClusterMetadata) && error != ProbeError::NoResponse {
         return None;
     }
     if matches!(error, ProbeError::LoginFailed(_)) && has_login_failures(situation) {

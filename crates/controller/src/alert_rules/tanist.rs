@@ -67,12 +67,13 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     let mut problems = Vec::new();
 
     let is_controller_lost = snapshot.controller.is_none()
-        && snapshot
-            .missing
-            .contains(&MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer))
+        && snapshot.missing.contains(&MissingData::Probe(
+            ProbeKind::Quorum,
+            ProbeError::NoResponse,
+        ))
         && !snapshot.missing.contains(&MissingData::Probe(
             ProbeKind::Metadata,
-            ProbeError::NoAnswer,
+            ProbeError::NoResponse,
         ))
         && snapshot
             .reports
@@ -206,7 +207,7 @@ fn missing_readings_problem(situation: Situation<'_>) -> Option<AlertProblem> {
 
     let mut missing: BTreeMap<ProbeKind, BTreeSet<BrokerId>> = BTreeMap::new();
     for (probe, broker) in expected {
-        if readings.answer_times.is_missing(probe, broker, now) {
+        if readings.response_times.is_missing(probe, broker, now) {
             missing.entry(probe).or_default().extend(broker);
         }
     }
@@ -316,7 +317,7 @@ fn audit_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
 ///
 /// A broker passes the question on, so a slow broker or a slow node looks the same as a missing
 /// controller. So only an unbroken series of failed requests counts. It must be long, unless the
-/// controller has answered before and other answers arrive in time.
+/// controller has responded before and other responses arrive in time.
 fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
@@ -367,7 +368,7 @@ fn returning_controller_problem(situation: Situation<'_>) -> Option<AlertProblem
     ))
 }
 
-/// Returns whether a node gets its answers in time.
+/// Returns whether a node gets its responses in time.
 fn is_timely(report: &Report) -> bool {
     let mut seen = report.brokers.values().map(|broker| broker.reachability);
     if seen.clone().any(|one| one == Reachability::Late) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::all_problems::{JudgedMetadata, problems};
-use super::brokers::answers_most_nodes;
+use super::brokers::responds_to_most_nodes;
 use super::partitions::unexplained_losses;
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::broker_views::observed_brokers;
@@ -78,7 +78,8 @@ impl Reach {
         let mut brokers = snapshot.metadata.brokers.keys();
         if snapshot.controller.is_some() {
             Self::Controller
-        } else if brokers.any(|broker| answers_most_nodes(*broker, snapshot, situation.policy)) {
+        } else if brokers.any(|broker| responds_to_most_nodes(*broker, snapshot, situation.policy))
+        {
             Self::NoController
         } else {
             Self::NoBroker
@@ -201,9 +202,9 @@ impl AlertTracker {
             .collect();
 
         // If the reason for an outage changes, its page stays until the alert about the new reason
-        // has become one. When Kafka has just begun to answer again, such a reason is not known yet:
-        // the metadata from before the outage shows healthy partitions. Nor is it known just after an
-        // election, which erases the evidence of waiting writes.
+        // has become one. When Kafka has just begun to respond again, such a reason is not known
+        // yet: the metadata from before the outage shows healthy partitions. Nor is it known just
+        // after an election, which erases the evidence of waiting writes.
         let may_get_other_page = now.at < self.may_be_outdated_until
             || self.has_inherited_waits
             || problems

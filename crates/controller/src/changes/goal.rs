@@ -57,7 +57,7 @@ pub(super) fn final_status(
 }
 
 /// Returns whether the metadata was requested after the last plan, and has the elections of the
-/// change. A broker that applies metadata late answers a new request with the old leaders.
+/// change. A broker that applies metadata late responds to a new request with the old leaders.
 fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
     let snapshot = round.snapshot;
     if let Some(ended_at) = round.plan_ended_at

@@ -37,9 +37,9 @@ const RETURNS_MAX: usize = 3;
 /// How often the partitions of the open incidents are checked.
 const RETURN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sets `act.fast_failover` to `never` if Kafka has answered such a request in time and has still
-/// removed replicas. Returns whether it did. A person can take that back like every other change of
-/// a setting.
+/// Sets `act.fast_failover` to `never` if Kafka has responded to such a request in time and has
+/// still removed replicas. Returns whether it did. A person can take that back like every other
+/// change of a setting.
 pub(crate) fn switch_off_fast_failover(
     context: &StepContext<'_>,
     records: &mut RecordWriter,

@@ -179,7 +179,7 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
         return false;
     }
 
-    // The copies may be its own, if Kafka's answer to the first step was lost.
+    // The copies may be its own, if Kafka's response to the first step was lost.
     let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
     !matches!(next, NextStep::Copying { .. })
 }
@@ -572,8 +572,8 @@ enum StopCopies {
 /// one.
 ///
 /// Brokers that fail together get their incidents one after the other, and stay in the ISR for
-/// seconds. So a new replica that is in sync is deleted only while all old ones answer. Late
-/// metadata can hide that a new replica is in sync, so one old replica must answer in any case.
+/// seconds. So a new replica that is in sync is deleted only while all old ones respond. Late
+/// metadata can hide that a new replica is in sync, so one old replica must respond in any case.
 fn keeps_enough_replicas(
     change: &ReplicaChange,
     round: &DecisionContext<'_, '_>,
@@ -587,7 +587,7 @@ fn keeps_enough_replicas(
     let works = |broker: &BrokerId| {
         partition.isr.contains(broker)
             && !dead.contains(broker)
-            && round.health.of(*broker).answers()
+            && round.health.of(*broker).responds()
     };
 
     // A new replica counts even if its broker has an incident, which stays open for minutes after
@@ -606,16 +606,16 @@ fn keeps_enough_replicas(
         .all(|broker| works(broker) && has_outlived(*broker, dead, round))
 }
 
-/// Returns whether a broker has answered since the last of these brokers failed. If it has failed
-/// at the same moment, its answers are not even late yet.
+/// Returns whether a broker has responded since the last of these brokers failed. If it has failed
+/// at the same moment, its responses are not even late yet.
 fn has_outlived(
     broker: BrokerId,
     dead: &BTreeSet<BrokerId>,
     round: &DecisionContext<'_, '_>,
 ) -> bool {
-    let answered_ago = round.health.of(broker).answered_ago;
+    let responded_ago = round.health.of(broker).responded_ago;
     dead.iter()
-        .all(|failed| answered_ago.is_some_and(|ago| ago < failed_ago(round.step, *failed)))
+        .all(|failed| responded_ago.is_some_and(|ago| ago < failed_ago(round.step, *failed)))
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them

@@ -84,8 +84,8 @@ impl GapRead {
         })
     }
 
-    /// Returns whether the old and the new leaders and their rivals have answered, or are not worth
-    /// waiting for. People move leadership away from slow brokers, so these get some seconds.
+    /// Returns whether the old and the new leaders and their rivals have responded, or are not
+    /// worth waiting for. People move leadership away from slow brokers, so these get some seconds.
     pub(super) fn has_ended(&self, context: &StepContext<'_>) -> bool {
         if context.now.at.since(self.began_at) >= LOG_END_OFFSET_INTERVAL {
             return true;
@@ -104,23 +104,23 @@ impl GapRead {
             .flat_map(|&(id, old_leader, new_leader)| [(id, old_leader), (id, new_leader)])
             .chain(self.rivals.iter().copied())
             .all(|(id, broker)| {
-                self.has_answer(context, &id, broker)
+                self.has_response(context, &id, broker)
                     || unreachable.contains(&broker)
                     || errors.contains_key(&(ProbeKind::Offsets, broker))
             })
     }
 
-    /// Returns the partitions whose leaders have not answered.
-    pub(super) fn unanswered(&self, context: &StepContext<'_>) -> Vec<PartitionId> {
+    /// Returns the partitions whose leaders have not responded.
+    pub(super) fn without_response(&self, context: &StepContext<'_>) -> Vec<PartitionId> {
         self.elections
             .iter()
-            .filter(|(id, leader, _)| !self.has_answer(context, id, *leader))
+            .filter(|(id, leader, _)| !self.has_response(context, id, *leader))
             .map(|(id, ..)| *id)
             .collect()
     }
 
-    fn has_answer(&self, context: &StepContext<'_>, id: &PartitionId, broker: BrokerId) -> bool {
-        // This node may have been suspended since the answer.
+    fn has_response(&self, context: &StepContext<'_>, id: &PartitionId, broker: BrokerId) -> bool {
+        // This node may have been suspended since the response.
         let oldest = self
             .began_at
             .max(context.now.at.minus(LOG_END_OFFSET_INTERVAL));

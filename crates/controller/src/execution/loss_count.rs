@@ -73,7 +73,7 @@ impl LossCount {
     pub(super) fn finish_step(&mut self, status: &StepStatus) {
         self.sending.retain(|id, _| match status {
             StepStatus::Done { applied, .. } => applied.contains(id),
-            other => *other == StepStatus::Unanswered,
+            other => *other == StepStatus::NoResponse,
         });
         self.uncounted.append(&mut self.sending);
     }
@@ -82,7 +82,7 @@ impl LossCount {
         self.uncounted.is_empty()
     }
 
-    /// Sends the open questions. A broker answers only once it leads.
+    /// Sends the open questions. A broker responds only once it leads.
     pub(super) fn ask(&self, effects: &mut Vec<Effect>) {
         let mut by_leader: BTreeMap<BrokerId, BTreeMap<_, _>> = BTreeMap::new();
         for (id, log) in &self.uncounted {
@@ -100,12 +100,12 @@ impl LossCount {
     }
 
     pub(super) fn note(&mut self, reading: &EpochEndsReading) {
-        for (id, answer) in &reading.ends {
+        for (id, response) in &reading.ends {
             if let Some(log) = self.uncounted.get(id)
                 && reading.queries.get(id) == Some(&log.query())
             {
-                if answer.end < log.end {
-                    self.deleted.insert(*id, log.end.0 - answer.end.0);
+                if response.end < log.end {
+                    self.deleted.insert(*id, log.end.0 - response.end.0);
                 }
                 self.uncounted.remove(id);
             }

@@ -304,7 +304,7 @@ pub(crate) fn reconciled_outcome(
 }
 
 /// Returns the fast failovers that an earlier leader may have sent, one for each failed broker.
-/// Only that leader knew through which broker, and whether Kafka has answered.
+/// Only that leader knew through which broker, and whether Kafka has responded.
 fn possible_requests(plan: &Plan, metadata: &ClusterMetadata) -> Vec<OpenRequest> {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let held_by: BTreeSet<BrokerId> = metadata
@@ -350,7 +350,7 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
                 // Partitions that have changed since the decision are left to the next plan.
                 has_failed |= refused.iter().any(|(why, _)| *why != StepRefusal::Stale);
             }
-            StepStatus::Unanswered | StepStatus::NotConfirmed => return OutcomeStatus::Unknown,
+            StepStatus::NoResponse | StepStatus::NotConfirmed => return OutcomeStatus::Unknown,
             StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::DryRun => {
                 has_failed = true
             }
@@ -371,7 +371,7 @@ fn observed_status(step: &Step, metadata: &ClusterMetadata) -> StepStatus {
     match &step.action {
         // The change itself finds out how far it got, and only the earlier leader knows whether it
         // has run a command.
-        Action::Change(_) | Action::Isolate { .. } => StepStatus::Unanswered,
+        Action::Change(_) | Action::Isolate { .. } => StepStatus::NoResponse,
         // A broker without partitions may only be fenced, so its registration has to show it.
         Action::Unregister { broker } => {
             match metadata.brokers.get(broker).map(|broker| broker.state) {
@@ -379,7 +379,7 @@ fn observed_status(step: &Step, metadata: &ClusterMetadata) -> StepStatus {
                 Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
                     StepStatus::NotSent(NotSentReason::TermChanged)
                 }
-                Some(BrokerState::Unknown) | None => StepStatus::Unanswered,
+                Some(BrokerState::Unknown) | None => StepStatus::NoResponse,
             }
         }
         Action::RemoveFromIsr { .. }
@@ -472,7 +472,7 @@ mod tests {
             ("not sent", StepStatus::NotSent(NotSentReason::Paused)),
             ("refused", StepStatus::Refused(StepRefusal::Denied)),
             ("dry run", StepStatus::DryRun),
-            ("unanswered", StepStatus::Unanswered),
+            ("no response", StepStatus::NoResponse),
             ("not confirmed", StepStatus::NotConfirmed),
         ];
 
@@ -499,7 +499,7 @@ mod tests {
             not sent           P P P P U N N N U U
             refused            P P P P U N N N U U
             dry run            P P P P U N N N U U
-            unanswered         U U U U U U U U U U
+            no response        U U U U U U U U U U
             not confirmed      U U U U U U U U U U
         "#]]
         .assert_eq(&table);

@@ -39,8 +39,9 @@ use tanist_model::kafka::metadata::BrokerState;
 /// and while a broker flaps, they take less.
 const TRANSIENT_FINDING_GRACE: Duration = Duration::from_secs(2);
 
-/// The same for a broker that answers but lags in the metadata log. A burst of records, or a search
-/// for the new active controller, takes a quarter of a second. A broker session takes at least 3 s.
+/// The same for a broker that responds but lags in the metadata log. A burst of records, or a
+/// search for the new active controller, takes a quarter of a second. A broker session takes at
+/// least 3 s.
 const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
 
 /// How often `observe` mode records what it would do. The scores change a little in each round.
@@ -53,7 +54,7 @@ const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// A plan that could run, with the guard's ruling.
 #[derive(Debug, Clone)]
 pub(crate) enum Proposal {
-    /// The plan that answers a finding, or the reason why there is none.
+    /// The plan that handles a finding, or the reason why there is none.
     FromFinding(EvaluatedFinding),
     /// A failback, a step of a change, or a plan that a person has asked for.
     Other(GuardedPlan),
@@ -65,7 +66,7 @@ pub(crate) enum Proposal {
 }
 
 impl Proposal {
-    /// Lets the guard check a plan that answers no finding.
+    /// Lets the guard check a plan that handles no finding.
     pub(crate) fn guarded(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
         let ruling = guard(&plan, None, snapshot, policy);
         Self::Other(GuardedPlan {
@@ -342,7 +343,7 @@ impl DecisionContext<'_, '_> {
             FindingKind::MetadataLagging => METADATA_LAG_GRACE,
             // The nodes have a problem, and not this broker. They get one alert of their own.
             FindingKind::Unknown
-                if has_only_abstentions(finding) && self.answers_any_node(finding.broker) =>
+                if has_only_abstentions(finding) && self.responds_to_any_node(finding.broker) =>
             {
                 self.transient_findings.remove(&finding.broker);
                 return false;
@@ -364,15 +365,15 @@ impl DecisionContext<'_, '_> {
         now.since(*since) >= grace
     }
 
-    /// Nodes that abstain count too, and so do late answers.
-    fn answers_any_node(&self, broker: BrokerId) -> bool {
+    /// Nodes that abstain count too, and so do late responses.
+    fn responds_to_any_node(&self, broker: BrokerId) -> bool {
         let report_age_max = self.step.options.policy.limits.report_age_max;
         self.snapshot
             .reports
             .values()
             .filter(|received| received.age <= report_age_max)
             .filter_map(|received| received.report.brokers.get(&broker))
-            .any(|seen| seen.reachability.answers())
+            .any(|seen| seen.reachability.responds())
     }
 
     /// Decides about a plan and records the result, unless the same decision is already recorded.
@@ -743,7 +744,7 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
         && finding.kind != FindingKind::UnregisteredButRunning
 }
 
-/// Returns whether Kafka names a broker only in lists of replicas, and no node gets its answers.
+/// Returns whether Kafka names a broker only in lists of replicas, and no node gets its responses.
 fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
     let state = snapshot
         .metadata
@@ -754,7 +755,7 @@ fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
         state,
         Some(BrokerState::Unregistered | BrokerState::Unknown)
     );
-    let answers = snapshot
+    let responds = snapshot
         .reports
         .values()
         .filter_map(|received| received.report.brokers.get(&broker))
@@ -765,7 +766,7 @@ fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
             )
         });
 
-    is_unlisted && !answers
+    is_unlisted && !responds
 }
 
 /// Returns whether the failure will soon be classified. The plan then changes, and an approval of

@@ -57,7 +57,7 @@ pub(crate) struct IncidentMemory {
     pub(super) would_act_at: Option<Timestamp>,
     /// Since when this leader has seen the broker lead the partition of its trial.
     pub(super) trial_watched_since: Option<Timestamp>,
-    /// When it next reads the log end offsets of that partition. Each answer can cause a decision
+    /// When it next reads the log end offsets of that partition. Each response can cause a decision
     /// round.
     pub(super) trial_probe_due_at: Timestamp,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the

@@ -69,12 +69,12 @@ impl OpenRequests {
             };
 
             for request in &record.open_requests {
-                let is_answered = round.step.observations.is_answered(request, state.head);
+                let has_response = round.step.observations.has_response(request, state.head);
                 let watch = self
                     .watches
                     .entry((*id, request.clone()))
                     .or_insert_with(|| Watch::new(request, now));
-                watch.update(round, is_answered);
+                watch.update(round, has_response);
 
                 let removals = removals(*broker, request, round);
                 if !removals.is_empty() {
@@ -127,7 +127,7 @@ impl Watch {
             .map(|broker| (*broker, None))
             .collect();
         let ended = if request.held_by.is_empty() {
-            Some((now, RequestEnd::Answered))
+            Some((now, RequestEnd::Responded))
         } else {
             None
         };
@@ -139,7 +139,7 @@ impl Watch {
         }
     }
 
-    fn update(&mut self, round: &DecisionContext<'_, '_>, is_answered: bool) {
+    fn update(&mut self, round: &DecisionContext<'_, '_>, has_response: bool) {
         let now = round.step.now.at;
 
         self.held_by.retain(|broker, since| {
@@ -157,8 +157,8 @@ impl Watch {
             now.since(since) < HELD_FOR_MAX
         });
 
-        let end = if is_answered {
-            Some(RequestEnd::Answered)
+        let end = if has_response {
+            Some(RequestEnd::Responded)
         } else if self.held_by.is_empty() {
             Some(RequestEnd::NoLongerHeld)
         } else if now.since(self.since) >= OPEN_REQUEST_MAX {
@@ -193,19 +193,19 @@ impl Watch {
     }
 }
 
-/// Notes in the outcome of a plan which of its requests Kafka has answered meanwhile, so that the
-/// record does not say that a broker may hold them. They stay open until new readings show no
+/// Notes in the outcome of a plan to which of its requests Kafka has responded meanwhile, so that
+/// the record does not say that a broker may hold them. They stay open until new readings show no
 /// removal.
-pub(crate) fn add_answers(outcome: &mut Outcome, answered: &BTreeSet<OpenRequest>) {
-    // Without a holder, the request counts as answered in time. Tanist would then blame the loss on
-    // Kafka's release, and stop using fast failovers.
+pub(crate) fn add_responses(outcome: &mut Outcome, with_response: &BTreeSet<OpenRequest>) {
+    // Without a holder, the response counts as having come in time. Tanist would then blame the
+    // loss on Kafka's release, and stop using fast failovers.
     let steps = &outcome.steps;
     if steps.iter().any(|step| step.status.has_lost_replicas()) {
         return;
     }
 
     for request in &mut outcome.open_requests {
-        if answered.contains(request) {
+        if with_response.contains(request) {
             request.held_by.clear();
         }
     }

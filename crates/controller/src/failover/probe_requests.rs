@@ -17,7 +17,7 @@ use tanist_model::failover::snapshot::Snapshot;
 const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the leader waits for requested metadata before it asks other brokers. A healthy
-/// broker has answered by then.
+/// broker has responded by then.
 const METADATA_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// In a large cluster, it waits this long for each partition. Requests would pile up otherwise.
@@ -126,8 +126,8 @@ impl ProbeRequests {
     /// Requests the metadata that shows whether a broker has crashed or was shut down.
     ///
     /// A node requests it by itself when a broker refuses its connection. The leader requests it if
-    /// the other nodes saw the failure first, or if the answer was lost. Each request goes to other
-    /// brokers than the last one.
+    /// the other nodes saw the failure first, or if the response was lost. Each request goes to
+    /// other brokers than the last one.
     fn request_metadata(
         &mut self,
         context: &mut StepContext<'_>,

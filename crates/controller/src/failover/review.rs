@@ -44,7 +44,7 @@ const HINDSIGHT_AFTER_MAX: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 pub(crate) struct PlanContext<'a> {
     /// Its incident; `None` while the incident is being opened.
     pub(crate) incident: Option<IncidentId>,
-    /// The finding that the plan answers, if any.
+    /// The finding that the plan handles, if any.
     pub(crate) finding: Option<&'a Finding>,
     pub(crate) plan: &'a Plan,
     pub(crate) digest: PlanDigest,

@@ -36,7 +36,7 @@ pub enum Routed<C> {
 #[derive(Debug)]
 enum Requester<C> {
     Person(C),
-    /// A person whose request the leader has. If another node leads before the answer arrives, it
+    /// A person whose request the leader has. If another node leads before the response arrives, it
     /// gets the request too.
     Forwarded(C, OperatorRequest),
     Peer {
@@ -117,13 +117,13 @@ impl<C> Router<C> {
     }
 
     /// Call this when the role of this node changes. If there is a leader now, the next call of
-    /// [`Router::record_committed`] passes the unanswered requests to it.
+    /// [`Router::record_committed`] passes the pending requests to it.
     pub fn set_role(&mut self, role: NodeRole) {
         self.has_new_leader = !matches!(role, NodeRole::Leaderless(_));
     }
 
     /// Call this after each committed record. Passes the requests that the last leader has not
-    /// answered to the new one, which accepts requests as soon as it has committed a record. They
+    /// responded to the new one, which accepts requests as soon as it has committed a record. They
     /// keep their IDs, so none is carried out twice.
     pub fn record_committed(&mut self, role: NodeRole) -> Vec<Routed<C>> {
         if !std::mem::take(&mut self.has_new_leader) {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn new_leader_gets_the_unanswered_requests_after_its_first_record() {
+    fn new_leader_gets_the_pending_requests_after_its_first_record() {
         let mut router = Router::default();
         router.set_role(FOLLOWS_N2);
         assert!(router.record_committed(FOLLOWS_N2).is_empty());
@@ -220,7 +220,7 @@ mod tests {
         let answer = Box::new(OperatorResponse::OutcomeUnknown);
         assert!(
             router.answer(lost, answer.clone()).is_none(),
-            "the old leader's answer comes too late"
+            "the old leader's response comes too late"
         );
 
         assert!(matches!(

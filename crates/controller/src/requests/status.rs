@@ -317,7 +317,7 @@ fn failback_view(
             || copies_later_than_most(broker, snapshot));
     let remaining = match healthy_for(broker, snapshot) {
         Some(healthy_for) => stable_time.saturating_sub(healthy_for),
-        // A broker that needs seconds for each answer never counts as healthy.
+        // A broker that needs seconds for each response never counts as healthy.
         None if is_slow => stable_time,
         None => return None,
     };
@@ -341,7 +341,7 @@ fn failback_view(
     } else if health.keeps_pausing() {
         Some(FailbackDelay::KeepsPausing)
     } else if context.observations.tracker.was_late(broker) {
-        Some(FailbackDelay::AnsweredLate)
+        Some(FailbackDelay::RespondedLate)
     } else {
         None
     };

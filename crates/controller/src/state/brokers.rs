@@ -197,8 +197,9 @@ impl State {
             record.repair.began_at = at;
         }
 
-        // An unreachable broker fails again only after it has answered, or its process has changed.
-        // But the signs of a gray failure also begin anew with each pause or restart of a node.
+        // An unreachable broker fails again only after it has responded, or its process has
+        // changed. But the signs of a gray failure also begin anew with each pause or restart of a
+        // node.
         if record.repair.fault_left_to_person.is_some_and(|fault| {
             finding.kind.is_other_fault_than(fault)
                 || (fault.is_failure() && finding.kind.is_failure())
@@ -233,7 +234,7 @@ impl State {
             return;
         };
 
-        // A broker that only lagged, for example, has answered until now.
+        // A broker that only lagged, for example, has responded until now.
         if !outage.cause.has_stopped() && finding.kind.has_stopped() {
             outage.failed_at = at;
         }
@@ -607,7 +608,7 @@ impl State {
                     moves,
                 } if *removed == broker => {
                     sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
-                    outage.has_unanswered_failover |= result.status == StepStatus::Unanswered;
+                    outage.has_failover_without_response |= result.status == StepStatus::NoResponse;
                     if let StepStatus::Done { applied, .. } = &result.status {
                         // The broker had returned to these ISRs, so the removals do not help.
                         has_failed |= applied
@@ -847,7 +848,7 @@ fn isolation_after(status: &StepStatus) -> Option<Isolation> {
         StepStatus::NotSent(_) => None,
         StepStatus::Done { .. } => Some(Isolation::Done),
         StepStatus::Refused(_) => Some(Isolation::Failed),
-        StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => {
+        StepStatus::NoResponse | StepStatus::NotConfirmed | StepStatus::DryRun => {
             Some(Isolation::Started)
         }
     }

@@ -156,7 +156,7 @@ impl State {
     /// as that of an open incident.
     fn began_together(&self, open: &Incident, finding: &Finding, found_at: LogTime) -> bool {
         let is_alike = match (self.cause_of(open), finding.kind) {
-            // If only one broker is unreachable, the first one answers again.
+            // If only one broker is unreachable, the first one responds again.
             (old, new) if old.is_failure() && new.is_failure() => finding.unreachable_brokers > 1,
             // A disk that hangs first shows as lag in the metadata log.
             (

@@ -44,7 +44,7 @@ fn history(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn reading_without_an_answer_raises_a_ticket() {
+fn reading_without_a_response_raises_a_ticket() {
     let mut world = auto();
     let refused = world.refused_readings.clone();
     world
@@ -155,22 +155,22 @@ fn repeated_pauses_raise_a_ticket() {
 }
 
 #[test]
-fn slow_answers_raise_a_ticket_with_the_delay() {
+fn slow_responses_raise_a_ticket_with_the_delay() {
     let mut world = auto();
-    world.peers_say("n2 slow-answers b1 1s\nn3 slow-answers b1 1500ms\n");
+    world.peers_say("n2 slow-responses b1 1s\nn3 slow-responses b1 1500ms\n");
     world.commit_for_seconds(55);
     assert_eq!(active(&world), [""; 0]);
     world.commit_for_seconds(10);
     assert_eq!(
         active(&world),
-        ["Ticket slow-answers: requests to b1 take about 1 s"]
+        ["Ticket slow-responses: requests to b1 take about 1 s"]
     );
 }
 
 #[test]
 fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
     let mut world = auto();
-    // Kafka has fenced two brokers that answer, but cannot reach the controllers.
+    // Kafka has fenced two brokers that respond, but cannot reach the controllers.
     world.peers_say(
         "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n\
          n2 metadata b3 lagging 99 records 99\nn3 metadata b3 lagging 99 records 99\n",
@@ -690,7 +690,7 @@ fn broker_of_a_recreated_cluster_ends_no_incident() {
         probe: ProbeKind::Metadata,
         error: ProbeError::WrongCluster,
     });
-    world.answer_again("");
+    world.respond_again("");
     world.commit_for_seconds(40);
 
     assert!(!world.controller.state().incidents.is_empty());

@@ -31,7 +31,7 @@ fn leader_without_controller_access_transfers_leadership() {
     world.read_back_for(Duration::from_secs(1));
     assert!(
         world.transfers.is_empty(),
-        "the last answer is recent enough"
+        "the last response is recent enough"
     );
     world.read_back_for(Duration::from_secs(2));
     assert_eq!(world.transfers, [NodeId(2)]);
@@ -53,7 +53,7 @@ fn leader_without_controller_access_transfers_leadership() {
 #[test]
 fn leader_without_the_right_to_change_kafka_transfers_leadership_at_once() {
     let mut world = failing_over();
-    world.answer(StepStatus::Refused(StepRefusal::Denied));
+    world.respond(StepStatus::Refused(StepRefusal::Denied));
     world.commit();
     assert_eq!(world.transfers, [NodeId(2)]);
     assert_eq!(why(&world), [(NodeId(2), UnfitToLead::ChangesDenied)]);
@@ -96,7 +96,7 @@ fn node_that_recovers_first_does_not_get_the_leadership() {
 }
 
 #[test]
-fn leader_waits_for_its_own_answer_when_forwarding_resumes() {
+fn leader_waits_for_its_own_response_when_forwarding_resumes() {
     let mut world = auto();
     world.peers_say(ALL_UNREACHABLE);
     world.controller_reachable = false;
@@ -104,7 +104,7 @@ fn leader_waits_for_its_own_answer_when_forwarding_resumes() {
 
     world.peers_say(SECOND_UNREACHABLE_TOO);
     world.read_back_for(Duration::from_millis(250));
-    assert!(world.transfers.is_empty(), "its answer may be on the way");
+    assert!(world.transfers.is_empty(), "its response may be on the way");
 
     world.read_back_for(Duration::from_secs(2));
     assert_eq!(world.transfers, [NodeId(3)]);

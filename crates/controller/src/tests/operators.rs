@@ -391,7 +391,7 @@ fn maintenance_can_be_extended_and_ended_early() {
 }
 
 #[test]
-fn pause_file_still_counts_if_its_node_stops_answering() {
+fn pause_file_still_counts_if_its_node_stops_responding() {
     for file in [PauseFile::Present, PauseFile::Unreadable] {
         let mut world = auto();
         world.files.insert(NodeId(3), file);

@@ -77,13 +77,13 @@ fn request_held_by_b2(world: &World) -> OpenRequest {
     }
 }
 
-/// Carries out the last step, but its request gets no answer in time.
-fn carry_out_unanswered(world: &mut World, request: &OpenRequest) {
+/// Carries out the last step, but its request gets no response in time.
+fn carry_out_without_response(world: &mut World, request: &OpenRequest) {
     let sent = world.sent.last().unwrap().clone();
     world.event(Event::StepFinished {
         operation: sent.operation,
         result: StepResult {
-            status: StepStatus::Unanswered,
+            status: StepStatus::NoResponse,
             message: None,
             kafka_message: None,
             open_request: Some(request.clone()),
@@ -95,11 +95,11 @@ fn carry_out_unanswered(world: &mut World, request: &OpenRequest) {
 }
 
 #[test]
-fn late_answer_during_a_plan_is_recorded_in_its_outcome() {
+fn late_response_during_a_plan_is_recorded_in_its_outcome() {
     let mut world = failing_over();
     let mut request = request_held_by_b2(&world);
-    carry_out_unanswered(&mut world, &request);
-    world.fact(Fact::LateAnswer(request.clone()));
+    carry_out_without_response(&mut world, &request);
+    world.fact(Fact::LateResponse(request.clone()));
     world.read_back();
     world.commit();
 
@@ -108,15 +108,15 @@ fn late_answer_during_a_plan_is_recorded_in_its_outcome() {
 }
 
 #[test]
-fn answer_to_an_ended_request_leaves_an_equal_one_open() {
+fn response_to_an_ended_request_leaves_an_equal_one_open() {
     let mut world = failing_over();
     let request = request_held_by_b2(&world);
 
-    // The equal request of an earlier failover is answered, and ends while this plan runs.
-    world.fact(Fact::LateAnswer(request.clone()));
+    // The equal request of an earlier failover gets its response, and ends while this plan runs.
+    world.fact(Fact::LateResponse(request.clone()));
     let ended = Body::RequestEnded {
         request: request.clone(),
-        why: RequestEnd::Answered,
+        why: RequestEnd::Responded,
     };
     let at = world.controller.state().last_record_at;
     let record = record_of_n2(at, 0, TERM, world.controller.policy_digest, ended);
@@ -125,7 +125,7 @@ fn answer_to_an_ended_request_leaves_an_equal_one_open() {
     world.commit();
     assert_eq!(world.controller.state().intents.len(), 1);
 
-    carry_out_unanswered(&mut world, &request);
+    carry_out_without_response(&mut world, &request);
     world.read_back();
     world.commit();
     assert_eq!(world.outcomes()[0].open_requests, [request]);
@@ -185,7 +185,7 @@ fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
     );
 }
 
-/// Returns the result of a read-back from two brokers, of which these have answered.
+/// Returns the result of a read-back from two brokers, of which these have responded.
 fn of_two(metadata_views: Vec<ClusterMetadata>) -> ReadBackResult {
     ReadBackResult {
         metadata_views,
@@ -193,7 +193,7 @@ fn of_two(metadata_views: Vec<ClusterMetadata>) -> ReadBackResult {
     }
 }
 
-/// Runs a plan, and answers its read-backs with `views` of the metadata before and after it.
+/// Runs a plan, and responds to its read-backs with `views` of the metadata before and after it.
 /// Returns the recorded outcomes with the last stage of their timelines.
 fn read_back_as(
     views: fn(&ClusterMetadata, &ClusterMetadata) -> ReadBackResult,
@@ -241,7 +241,7 @@ fn change_seen_by_one_of_two_brokers_is_not_verified() {
     assert_eq!(read_back_as(one_lags, SECOND * 29), []);
     assert_eq!(
         read_back_as(one_lags, SECOND * 31)[0],
-        (OutcomeStatus::Unknown, Some(FailoverStage::Answered(1)))
+        (OutcomeStatus::Unknown, Some(FailoverStage::Responded(1)))
     );
 }
 
@@ -270,7 +270,7 @@ fn plan_after_which_a_replica_is_lost_is_not_done() {
     };
     assert_eq!(
         read_back_as(without_victim, SECOND * 3),
-        [(OutcomeStatus::Partial, Some(FailoverStage::Answered(1)))]
+        [(OutcomeStatus::Partial, Some(FailoverStage::Responded(1)))]
     );
 }
 
@@ -292,7 +292,7 @@ fn plan_succeeds_if_another_tool_reassigned_its_partitions() {
 }
 
 #[test]
-fn one_broker_verifies_a_plan_if_no_other_answers() {
+fn one_broker_verifies_a_plan_if_no_other_responds() {
     let one_of_two = |_: &ClusterMetadata, now: &ClusterMetadata| of_two(vec![now.clone()]);
     assert_eq!(read_back_as(one_of_two, SECOND), []);
     let by_one = [(OutcomeStatus::Done, Some(FailoverStage::VerifiedByOne))];
@@ -302,9 +302,9 @@ fn one_broker_verifies_a_plan_if_no_other_answers() {
         metadata_wanted: 1,
     };
     assert_eq!(read_back_as(the_only_one, SECOND), by_one);
-    let no_answer = |_: &ClusterMetadata, _: &ClusterMetadata| of_two(Vec::new());
+    let no_response = |_: &ClusterMetadata, _: &ClusterMetadata| of_two(Vec::new());
     assert_eq!(
-        read_back_as(no_answer, SECOND * 6)[0].0,
+        read_back_as(no_response, SECOND * 6)[0].0,
         OutcomeStatus::Unknown
     );
 }

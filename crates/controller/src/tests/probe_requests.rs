@@ -93,7 +93,7 @@ fn failure_seen_by_other_nodes_requests_metadata_at_once() {
 }
 
 #[test]
-fn unanswered_metadata_request_is_repeated_for_a_second() {
+fn metadata_request_without_response_is_repeated_for_a_second() {
     let mut world = metadata_from_brokers();
     world.peers_say(SEEN_BY_OTHERS);
     world.tick_after(Duration::from_millis(150));
@@ -128,7 +128,7 @@ fn second_failure_requests_metadata_again() {
 }
 
 #[test]
-fn unanswered_metadata_request_goes_to_other_brokers() {
+fn metadata_request_without_response_goes_to_other_brokers() {
     let mut world = metadata_from_brokers();
     world.lose(VICTIM);
     assert_eq!(attempts(&world), [0], "after the second refused connection");

@@ -22,7 +22,7 @@ fn check(fixture: &str, later: &str, expected: Expect) {
         StepStatus::NotSent(_) => "not sent".to_owned(),
         StepStatus::NotConfirmed
         | StepStatus::Refused(_)
-        | StepStatus::Unanswered
+        | StepStatus::NoResponse
         | StepStatus::DryRun => {
             format!("{status:?}")
         }
@@ -97,7 +97,7 @@ fn unregister_step_is_done_if_the_broker_is_unregistered() {
         .replace("lagging 1 records 1", "caught-up records 1")
         .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let metadata = "broker b2\nbroker b3\nbroker b4\np0..p5 led b2 of 1,2,3 isr 2,3\n";
-    check(&alone, metadata, expect!["Unknown: Unanswered"]);
+    check(&alone, metadata, expect!["Unknown: NoResponse"]);
     check(
         &alone,
         &format!("{metadata}broker b1 fenced\n"),

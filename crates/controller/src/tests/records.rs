@@ -189,14 +189,14 @@ fn loss_and_return_of_metadata_are_each_logged_once() {
     let blind = Fact::Unavailable {
         broker: None,
         probe: ProbeKind::Metadata,
-        error: ProbeError::NoAnswer,
+        error: ProbeError::NoResponse,
     };
     for _ in 0..10 {
         world.fact(blind.clone());
         world.tick_after(Duration::from_secs(1));
     }
 
-    let warning = "this node cannot check the cluster metadata (no answer): check that Kafka is \
+    let warning = "this node cannot check the cluster metadata (no response): check that Kafka is \
                    running, and that this node can reach its addresses";
     assert_eq!(world.warned, [warning]);
     world.report_metadata();

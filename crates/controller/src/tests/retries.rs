@@ -10,7 +10,7 @@ use tanist_failover::policy::{Limits, Mode};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::outcome::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
 
-/// Answers every step with `status` for a while. Calls `observe` every 250 ms.
+/// Responds to every step with `status` for a while. Calls `observe` every 250 ms.
 fn in_vain(
     world: &mut World,
     span: Duration,
@@ -19,8 +19,8 @@ fn in_vain(
 ) {
     for _ in 0..span.as_millis() / 250 {
         observe(world);
-        if world.answered < world.sent.len() {
-            world.answer(status.clone());
+        if world.responded < world.sent.len() {
+            world.respond(status.clone());
         }
         world.pass_and_commit(Duration::from_millis(250));
     }
@@ -56,7 +56,7 @@ fn slow_planning_delays_the_next_round() {
 #[test]
 fn expired_first_step_does_not_count_as_an_attempt() {
     let mut world = failing_over();
-    world.answer(StepStatus::NotSent(NotSentReason::Expired));
+    world.respond(StepStatus::NotSent(NotSentReason::Expired));
     world.commit();
     let outcome = &world.outcomes()[0];
     assert_eq!(
@@ -98,11 +98,11 @@ fn plan_that_expires_in_slow_commits_raises_a_ticket() {
 }
 
 #[test]
-fn plan_is_done_if_kafka_shows_the_unanswered_change() {
+fn plan_is_done_if_kafka_shows_the_change_that_got_no_response() {
     let mut world = failing_over();
     let step = world.sent[0].step.clone();
     world.carry_out(&step, &(0..=5).map(partition).collect::<Vec<_>>());
-    world.answer(StepStatus::Unanswered);
+    world.respond(StepStatus::NoResponse);
     world.live(Duration::from_secs(5));
     assert_eq!(
         world.statuses(),
@@ -171,12 +171,12 @@ fn partly_done_failback_does_not_use_up_attempts() {
     let before = world.outcomes().len();
     // The first step of each plan succeeds. Then the controllers start an election.
     for _ in 0..400 {
-        if world.answered < world.sent.len() {
+        if world.responded < world.sent.len() {
             let first = world.sent.last().unwrap().step.number == 1;
             if first {
                 world.done()
             } else {
-                world.answer(ELECTING)
+                world.respond(ELECTING)
             }
         }
         world.read_back_for(Duration::from_millis(250));
@@ -196,9 +196,9 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
     let before = world.outcomes().len();
     let mut tried = Vec::new();
     for quarter in 0..480_u32 {
-        if world.answered < world.sent.len() {
+        if world.responded < world.sent.len() {
             tried.push(quarter / 4);
-            world.answer(StepStatus::Unanswered);
+            world.respond(StepStatus::NoResponse);
         }
         world.read_back_for(Duration::from_millis(250));
     }
@@ -219,7 +219,7 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
     assert_eq!(
         world.statuses().last(),
         Some(&OutcomeStatus::Done),
-        "once it is answered again: {:?}",
+        "once Kafka responds again: {:?}",
         world.kinds()
     );
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());

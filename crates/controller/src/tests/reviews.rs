@@ -437,12 +437,12 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         "Topics: t1"
         Statements from when the plan was made:
         S1 2 of 3 nodes see that b1 is unreachable.
-        S2 Pings to the client port of b1: answered so far for n3 (last answer 115 ms ago); connections refused for n1 and n2 (last answer 15 ms ago).
+        S2 Pings to the client port of b1: responding so far for n3 (last response 115 ms ago); connections refused for n1 and n2 (last response 15 ms ago).
         S3 It is not measured yet whether b1 still stores Kafka's metadata log.
         S4 The followers of b1 get no new records from it.
         S5 This is the only known outage of b1 in the last 24 h.
         S6 Cost of waiting: clients need b1 as the leader of 6 partitions (no known traffic). Kafka alone elects only if the broker's heartbeats stop, by default 9 s later.
-        S7 The nodes get answers from the 2 other brokers, and see no failure there.
+        S7 The nodes get responses from the 2 other brokers, and see no failure there.
         S8 For 3 partitions, the plan chooses b2; Kafka's first choice is b2. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0.
         S9 For 3 partitions, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 600.
         S10 The logs of 6 partitions were read together after the failure. Healthy followers differ by up to 100 records in such a reading.
@@ -452,8 +452,8 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         Statements from now:
         S14 The plan was made at least 3 s ago. Its result: done and verified.
         S15 The partitions take acks=all writes again. Over the whole incident, writes stopped for 265 ms.
-        S16 The diagnosis is that b1 has crashed. b1 leads 0 partitions, has 6 replicas, and is in 0 ISRs with other brokers. Pings to the client port of b1: connections refused for n1 and n2 (last answer 3.01 s ago); late for n3 (last answer 5.25 s ago). b1 no longer fetches Kafka's metadata log.
-        S17 The nodes get answers from the 2 other brokers, and see no failure there.
+        S16 The diagnosis is that b1 has crashed. b1 leads 0 partitions, has 6 replicas, and is in 0 ISRs with other brokers. Pings to the client port of b1: connections refused for n1 and n2 (last response 3.01 s ago); late for n3 (last response 5.25 s ago). b1 no longer fetches Kafka's metadata log.
+        S17 The nodes get responses from the 2 other brokers, and see no failure there.
 
         Plan: make b1 lead 6 partitions again, in place of b2 and b3.
         It has not run. After a doubt, it runs only if a person approves.
@@ -466,14 +466,14 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         Statements:
         S1 12.2 s ago, Tanist found that b1 crashed.
         S2 For 1 min, a majority of the nodes has seen no sign of a failure of b1. b1 leads 0 partitions, has 6 replicas, and is in 6 ISRs with other brokers.
-        S3 Pings to the client port of b1: answered again for n1 (last answer 0 ms ago); answered so far for n2 and n3 (last answer 100 ms ago).
+        S3 Pings to the client port of b1: responding again for n1 (last response 0 ms ago); responding so far for n2 and n3 (last response 100 ms ago).
         S4 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
         S5 The logs of the plan's partitions have not grown lately on b1.
         S6 b1 first gets one partition as a trial. That partition is idle, so the trial can pass without proving anything.
         S7 The operators demand 2 s without a sign of a failure before a failback.
         S8 This is the only known outage of b1 in the last 24 h.
         S9 Cost of waiting: little. Other brokers keep the extra load of 6 partitions (no known traffic).
-        S10 The nodes get answers from the 2 other brokers, and see no failure there.
+        S10 The nodes get responses from the 2 other brokers, and see no failure there.
         S11 For 6 partitions, the plan chooses b1. b1: in sync, lag not known, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
         S12 The logs of 6 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
         S13 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.

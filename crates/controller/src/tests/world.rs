@@ -70,15 +70,15 @@ pub(super) struct World {
     /// The committed records.
     pub(super) records: Vec<Record>,
     pub(super) sent: Vec<Sent>,
-    /// The read-backs without an answer.
+    /// The read-backs without a response.
     pub(super) read_backs: Vec<OperationId>,
     /// The extra pings: which node, which broker.
     pub(super) pinged: Vec<(NodeId, BrokerId)>,
     /// The metadata requests, with attempt number and excluded brokers.
     pub(super) metadata_requests: Vec<(usize, BTreeSet<BrokerId>)>,
-    /// The answers that followers have not sent yet, because they are in `late_ends`.
+    /// The responses that followers have not sent yet, because they are in `late_ends`.
     held_log_end_offsets: Vec<FreshLogEndOffsetsReading>,
-    /// The brokers that have yet to answer a sample.
+    /// The brokers that have yet to respond to a sample.
     sampled: Vec<BrokerId>,
     /// Whether a step waits for the metadata lag.
     is_lag_wanted: bool,
@@ -97,17 +97,17 @@ pub(super) struct World {
     /// The logged warnings.
     pub(super) warned: Vec<String>,
     pub(super) stopped: Option<String>,
-    /// The brokers that do not answer this node.
+    /// The brokers that do not respond to this node.
     down: BTreeSet<BrokerId>,
     /// When the log directories of each broker are read again. Each has one.
     pub(super) log_dirs_due: BTreeMap<BrokerId, u64>,
     pub(super) late_ends: BTreeSet<BrokerId>,
-    /// The rare readings that Kafka refuses. The others get no answer.
+    /// The rare readings that Kafka refuses. The others get no response.
     pub(super) refused_readings: Vec<ProbeKind>,
     /// The brokers whose logs get new records.
     pub(super) growing: BTreeSet<BrokerId>,
-    /// How many of the sent steps are answered.
-    pub(super) answered: usize,
+    /// How many of the sent steps have a response.
+    pub(super) responded: usize,
     /// The reports of the other nodes, in lines of a fixture.
     peers: &'static str,
     /// When the other nodes began to report this.
@@ -194,7 +194,7 @@ impl World {
                 ProbeKind::BrokerSettings,
             ],
             growing: BTreeSet::new(),
-            answered: 0,
+            responded: 0,
             peers: "",
             peers_since: 0,
             files: BTreeMap::new(),
@@ -227,12 +227,12 @@ impl World {
             self.plan();
         }
 
-        let answers: Vec<_> = self
+        let responses: Vec<_> = self
             .held_log_end_offsets
-            .extract_if(.., |answer| !self.late_ends.contains(&answer.follower))
+            .extract_if(.., |response| !self.late_ends.contains(&response.follower))
             .collect();
-        for answer in answers {
-            self.fact(Fact::FreshLogEndOffsets(answer));
+        for response in responses {
+            self.fact(Fact::FreshLogEndOffsets(response));
         }
         while let Some(broker) = self.sampled.pop() {
             let reading = offsets_reading(broker.0, self.now().at, self.log_end_offsets_of(broker));
@@ -382,8 +382,8 @@ impl World {
         }
     }
 
-    /// Lets time pass. Every 250 ms, the brokers answer, the other nodes report, and the controller
-    /// gets a tick.
+    /// Lets time pass. Every 250 ms, the brokers respond, the other nodes report, and the
+    /// controller gets a tick.
     pub(super) fn pass(&mut self, span: Duration) {
         for _ in 0..span.as_millis() / 250 {
             self.skip(Duration::from_millis(250));
@@ -405,7 +405,7 @@ impl World {
         }
     }
 
-    /// Lets time pass without any answer or report.
+    /// Lets time pass without any response or report.
     pub(super) fn tick_after(&mut self, span: Duration) {
         self.skip(span);
         self.event(Event::Tick);
@@ -418,7 +418,7 @@ impl World {
 
     pub(super) fn observe(&mut self) {
         for broker in self.alive() {
-            let outcome = PingOutcome::Answered {
+            let outcome = PingOutcome::Responded {
                 rtt: Duration::from_millis(1),
             };
             self.fact(Fact::Ping {
@@ -613,12 +613,12 @@ impl World {
     /// Restarts the broker, which copies what it has missed, and changes the reports of the other
     /// nodes.
     pub(super) fn revive_as(&mut self, peers: &'static str) {
-        self.answer_again(peers);
+        self.respond_again(peers);
         self.report_metadata();
     }
 
     /// The same, but without new metadata.
-    pub(super) fn answer_again(&mut self, peers: &'static str) {
+    pub(super) fn respond_again(&mut self, peers: &'static str) {
         self.down.remove(&VICTIM);
         for partition in self
             .metadata
@@ -642,7 +642,7 @@ impl World {
         self.done_but_for(0);
     }
 
-    /// Answers the last step as done, but leaves out some of its partitions.
+    /// Responds to the last step as done, but leaves out some of its partitions.
     pub(super) fn done_but_for(&mut self, unmoved: usize) {
         let step = self.sent.last().unwrap().step.clone();
         let all: Vec<PartitionId> = step
@@ -652,7 +652,7 @@ impl World {
             .flat_map(|moved| moved.partitions.iter())
             .collect();
         self.carry_out(&step, &all[..all.len() - unmoved]);
-        self.answer(StepStatus::Done {
+        self.respond(StepStatus::Done {
             applied: all.into_iter().collect(),
             refused: Vec::new(),
         })
@@ -677,9 +677,9 @@ impl World {
         }
     }
 
-    /// Answers the last step.
-    pub(super) fn answer(&mut self, status: StepStatus) {
-        self.answered = self.sent.len();
+    /// Responds to the last step.
+    pub(super) fn respond(&mut self, status: StepStatus) {
+        self.responded = self.sent.len();
         let result = StepResult {
             status,
             message: None,
@@ -692,14 +692,14 @@ impl World {
         });
     }
 
-    /// Answers the oldest read-back, after a probe has read the metadata too.
+    /// Responds to the oldest read-back, after a probe has read the metadata too.
     pub(super) fn read_back(&mut self) {
         self.report_metadata();
         self.read_back_alone();
     }
 
-    /// Answers the oldest read-back without a new probe. It begins when the brokers have had some
-    /// time.
+    /// Responds to the oldest read-back without a new probe. It begins when the brokers have had
+    /// some time.
     pub(super) fn read_back_alone(&mut self) {
         while self.read_backs.is_empty() {
             self.tick_after(Duration::from_millis(50));
@@ -712,17 +712,17 @@ impl World {
         self.event(Event::ReadBack { operation, result });
     }
 
-    /// Carries out all steps and answers all read-backs for a while.
+    /// Carries out all steps and responds to all read-backs for a while.
     pub(super) fn live(&mut self, span: Duration) {
         for _ in 0..span.as_millis() / 250 {
-            if self.answered < self.sent.len() {
+            if self.responded < self.sent.len() {
                 self.done();
             }
             self.read_back_for(Duration::from_millis(250));
         }
     }
 
-    /// Answers all read-backs for a while.
+    /// Responds to all read-backs for a while.
     pub(super) fn read_back_for(&mut self, span: Duration) {
         for _ in 0..span.as_millis() / 250 {
             while !self.read_backs.is_empty() {

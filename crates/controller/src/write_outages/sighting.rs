@@ -29,8 +29,8 @@ pub(super) struct Sighting {
     failures: FreshFailures,
     /// The brokers with a trouble, also if their clients still write.
     troubled: BTreeSet<BrokerId>,
-    /// Those of them whose failure can be of any age: they have never answered most nodes, or the
-    /// nodes have just noticed it while they abstain, perhaps seconds late.
+    /// Those of them whose failure can be of any age: they have never responded to most nodes, or
+    /// the nodes have just noticed it while they abstain, perhaps seconds late.
     undated: BTreeSet<BrokerId>,
     /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
     /// has blocked only what earlier sightings show.
@@ -130,7 +130,7 @@ impl Sighting {
         undated.retain(|broker| {
             let do_nodes_abstain = matches!(incidents.get(broker), Some((_, FindingKind::Unknown)));
             (do_nodes_abstain && failed_at.contains_key(broker))
-                || !has_answered_most_nodes(*broker, snapshot)
+                || !has_responded_to_most_nodes(*broker, snapshot)
         });
 
         Self {
@@ -341,16 +341,16 @@ fn age_of_trouble(
     }
 }
 
-fn has_answered_most_nodes(broker: BrokerId, snapshot: &Snapshot) -> bool {
-    let answered = snapshot
+fn has_responded_to_most_nodes(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let responded = snapshot
         .reports
         .values()
         .filter_map(|received| received.report.brokers.get(&broker)?.silent_for)
         .count();
-    answered > snapshot.voters.len() / 2
+    responded > snapshot.voters.len() / 2
 }
 
-/// Returns the time since the last answer of a broker that has timed out, and otherwise zero.
+/// Returns the time since the last response of a broker that has timed out, and otherwise zero.
 fn silent_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
     snapshot
         .reports
@@ -398,7 +398,7 @@ fn confirmed_trouble(
             None
         }
         BrokerTrouble::DiskHangs => Some(BrokerTrouble::DiskHangs),
-        // The nodes abstain, but the broker answers none of them, and its clients wait.
+        // The nodes abstain, but the broker responds to none of them, and its clients wait.
         BrokerTrouble::Down if kind == FindingKind::Unknown => Some(BrokerTrouble::Down),
         _ if !kind.needs_failover() => None,
         // It follows the metadata log, so it runs again, and copies from other leaders.

@@ -50,9 +50,9 @@ pub(super) fn first_silence(
             .taken_at
             .since(first.snapshot.taken_at)
             .saturating_add(silent_for);
-        if let Some(answering) = answers_for(seen, policy) {
-            lasted = since_began.saturating_sub(answering).max(lasted);
-            end = SilenceEnd::Answered;
+        if let Some(responding) = responding_for(seen, policy) {
+            lasted = since_began.saturating_sub(responding).max(lasted);
+            end = SilenceEnd::Responded;
             break;
         }
 
@@ -102,7 +102,7 @@ pub(super) fn mark_decisions(silence: &Silence, position: usize, all: &mut [Repl
     }
 }
 
-/// Two nodes get their last answers at different times, and their reports are up to half a second
+/// Two nodes get their last responses at different times, and their reports are up to half a second
 /// old.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
@@ -122,8 +122,8 @@ fn is_silent(seen: &BrokerObservation) -> bool {
     seen.reachability == Reachability::TimedOut && !seen.was_closed
 }
 
-/// Returns for how long a broker has answered again.
-fn answers_for(seen: &BrokerObservation, policy: &Policy) -> Option<Duration> {
+/// Returns for how long a broker has responded again.
+fn responding_for(seen: &BrokerObservation, policy: &Policy) -> Option<Duration> {
     match seen.reachability {
         Reachability::Recovering => Some(seen.unchanged_for),
         Reachability::Reachable => Some(

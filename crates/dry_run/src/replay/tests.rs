@@ -208,10 +208,10 @@ fn timeout_is_compared_with_the_silence() {
         (&entries[..2], "detect.timeout=6s"),
     ];
     expect![[r#"
-        inc-4: with a timeout of 6 s instead of 1 s, Tanist would have done nothing about this silence, because b1 answered again after 3 s.
+        inc-4: with a timeout of 6 s instead of 1 s, Tanist would have done nothing about this silence, because b1 responded again after 3 s.
         inc-4: with a timeout of 2 s instead of 1 s, Tanist would have decided 1 s later, because b1 was silent for at least 3 s.
         inc-4: it is not known what Tanist would have done with a timeout of 6 s instead of 1 s. The records show that b1 was silent for 1.50 s, but not when
-          it answered again."#]].assert_eq(&cases.map(|(entries, set)| headline(entries, set)).join("\n"));
+          it responded again."#]].assert_eq(&cases.map(|(entries, set)| headline(entries, set)).join("\n"));
 }
 
 #[test]

@@ -189,7 +189,7 @@ impl Failovers {
             }
             None => ActionSummary::DoesNotNotice,
         };
-        // The failed brokers do not answer in this snapshot already.
+        // The failed brokers do not respond in this snapshot already.
         if action.has_plan_to_run() && are_survivors_too_slow(snapshot.taken_by, 0, snapshot) {
             action = ActionSummary::DoesNotAct(Inaction::BrokersTooSlow);
         }
@@ -334,7 +334,7 @@ fn without_shutdown(mut evaluated: EvaluatedFinding) -> EvaluatedFinding {
 fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
     // At a real failure, Tanist reads the partitions of the failed brokers anew. It does not matter
-    // how many brokers have answered the last reading in time.
+    // how many brokers have responded to the last reading in time.
     snapshot.metadata_scope = ReadScope::Cluster;
     snapshot.metadata_sources.clear();
 
@@ -424,7 +424,7 @@ fn freeze_lags(snapshot: &mut Snapshot) {
 ///
 /// Without them, a healthy replica would not be eligible, and the forecast would name another
 /// leader than the failover. A replica that is in sync is taken to be as long as the others.
-/// Brokers that do not answer the probe at all get none.
+/// Brokers that do not respond to the probe at all get none.
 fn awaited_log_end_offsets(
     dry_run: &DryRun<'_>,
     failure: &Failure,
@@ -512,11 +512,11 @@ fn observe(
     };
 
     if observation.reachability.is_unreachable() {
-        // The last answer is older than the failure, so it does not contradict.
-        let last_answer = Some(LASTED.saturating_mul(2));
+        // The last response is older than the failure, so it does not contradict.
+        let last_response = Some(LASTED.saturating_mul(2));
         observation.unchanged_for = LASTED;
         observation.client_traffic = ClientTraffic::None;
-        observation.silent_for = last_answer;
-        observation.last_success_sent_ago = last_answer;
+        observation.silent_for = last_response;
+        observation.last_success_sent_ago = last_response;
     }
 }

@@ -30,13 +30,13 @@ pub struct BrokerHealth {
     pub finding: Option<Finding>,
     pub contact: Contact,
     pub process: Process,
-    /// What a majority sees now, although the broker answers.
+    /// What a majority sees now, although the broker responds.
     gray_failure: Option<FindingKind>,
     /// The time since the first node saw it as unreachable. Zero if no node does.
     pub unreachable_for: Duration,
-    /// When a node sent the last request that the broker has answered. Nodes that cannot reach it
-    /// any more do not count.
-    pub answered_ago: Option<Duration>,
+    /// When a node sent the last request to which the broker has responded. Nodes that cannot reach
+    /// it any more do not count.
+    pub responded_ago: Option<Duration>,
     /// Some nodes cannot reach it, but others can. All nodes should probe it again at once.
     pub is_disputed: bool,
     /// It refuses connections, but the metadata is too old to show whether it was shut down.
@@ -48,8 +48,8 @@ pub struct BrokerHealth {
     pub has_lost_followers: bool,
     /// How many long pauses a majority has seen in the last minutes.
     pub long_pauses: u32,
-    /// How long its answers take, if a majority finds them slow.
-    pub slow_answers: Option<Duration>,
+    /// How long its responses take, if a majority finds them slow.
+    pub slow_responses: Option<Duration>,
     /// Why new connections fail, although the open ones work. `None` if the reason is a login that
     /// only Tanist uses.
     pub new_connection_error: Option<ProbeError>,
@@ -60,7 +60,7 @@ pub struct BrokerHealth {
 pub enum Contact {
     /// A majority sees it as healthy.
     Reachable,
-    /// A majority gets answers, but the broker has only just returned.
+    /// A majority gets responses, but the broker has only just returned.
     Returning,
     /// There is no majority, or a node contradicts it. A broker that hangs stays here for seconds.
     #[default]
@@ -145,8 +145,8 @@ impl BrokerHealth {
         }
     }
 
-    /// Returns whether a majority gets timely answers.
-    pub fn answers(&self) -> bool {
+    /// Returns whether a majority gets timely responses.
+    pub fn responds(&self) -> bool {
         matches!(self.contact, Contact::Reachable | Contact::Returning)
     }
 
@@ -184,14 +184,14 @@ fn judge(
             .map(|(kind, _)| kind)
             .filter(|kind| evidence.shows(*kind)),
         unreachable_for: evidence.votes.unreachable_for,
-        answered_ago: votes::answered_ago(broker, snapshot, policy),
+        responded_ago: votes::responded_ago(broker, snapshot, policy),
         is_disputed: evidence.votes.unreachable > 0 && evidence.votes.contradicting > 0,
         awaits_metadata: evidence.confirmed_refused() && !evidence.is_metadata_recent,
         has_failed_again,
         has_lost_followers: outage.is_some_and(|outage| outage.cause.lacks_followers())
             && led_alone(broker, &snapshot.metadata).next().is_some(),
         long_pauses: votes::long_pauses(broker, snapshot, policy),
-        slow_answers: votes::slow_answers(broker, snapshot, policy),
+        slow_responses: votes::slow_responses(broker, snapshot, policy),
         new_connection_error: votes::new_connection_error(broker, snapshot, policy)
             .filter(concerns_clients),
     }
@@ -200,7 +200,7 @@ fn judge(
 fn contact(votes: &VoteCount) -> Contact {
     if votes.is_reachable_for_majority() {
         Contact::Reachable
-    } else if votes.answers_majority() {
+    } else if votes.responds_to_majority() {
         Contact::Returning
     } else if votes.confirmed_unreachable() {
         Contact::Unreachable
@@ -220,13 +220,13 @@ fn process(
     let may_be_a_proxy = votes.needs_second_sign() && !is_lagging;
     let refuses = votes.mostly_refused() && !may_be_a_proxy;
     // A request can also be held on its way from one node to the broker.
-    let answers_all = votes.answers_majority() && votes.unreachable == 0;
+    let responds_to_all = votes.responds_to_majority() && votes.unreachable == 0;
 
     if is_crashed(evidence) && !votes.needs_second_sign() {
         Process::Dead
     } else if votes.confirmed_unreachable() && (refuses || !snapshot.metadata.is_active(broker)) {
         Process::Down
-    } else if answers_all && snapshot.controller.is_some() && !is_lagging {
+    } else if responds_to_all && snapshot.controller.is_some() && !is_lagging {
         Process::ReachesController
     } else {
         Process::Unclear
@@ -237,7 +237,7 @@ fn concerns_clients(error: &ProbeError) -> bool {
     matches!(
         error,
         ProbeError::ClosedEarly
-            | ProbeError::NoAnswer
+            | ProbeError::NoResponse
             | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
     )
 }

@@ -67,7 +67,7 @@ fn leader_that_refuses_connections_is_unreachable() {
 }
 
 #[test]
-fn leader_that_answers_no_ping_is_unreachable() {
+fn leader_that_responds_to_no_ping_is_unreachable() {
     check_b1(&b1_with("timed-out", "unknown"), "LeaderUnreachable");
 }
 
@@ -254,7 +254,7 @@ fn disagreement_of_the_nodes_is_reported_after_a_second() {
 }
 
 #[test]
-fn answer_to_an_earlier_request_is_no_contradiction() {
+fn response_to_an_earlier_request_is_no_contradiction() {
     let sent_before = "n1 sees b1 refused 60ms\n\
                        n2 sees b1 refused 50ms\n\
                        n3 sees b1 reachable 60s sent 61ms\n\

@@ -90,8 +90,8 @@ impl GuardContext<'_> {
     }
 
     /// Returns the number of nodes that see the broker as unreachable, minus those that contradict.
-    /// A node contradicts if it got an answer to a request that it sent after the first of them saw
-    /// the failure.
+    /// A node contradicts if it got a response to a request that it sent after the first of them
+    /// saw the failure.
     pub(super) fn unreachable_votes(&self, broker: BrokerId) -> u8 {
         let durations = self.unreachable_durations(broker);
         let Some(longest) = durations.iter().max() else {
@@ -100,7 +100,7 @@ impl GuardContext<'_> {
 
         let contradicting = self
             .voting_observations(broker)
-            .filter(|(own, age)| gets_answers(own) && has_answer_within(own, *age, *longest))
+            .filter(|(own, age)| gets_responses(own) && has_response_within(own, *age, *longest))
             .count();
         u8::try_from(durations.len().saturating_sub(contradicting)).unwrap_or(u8::MAX)
     }
@@ -135,7 +135,7 @@ impl GuardContext<'_> {
             .unwrap_or(u8::MAX)
     }
 
-    /// Returns `true` if more nodes were refused than got no answer.
+    /// Returns `true` if more nodes were refused than got no response.
     pub(super) fn mostly_refused(&self, broker: BrokerId) -> bool {
         let refused = self.count(broker, |own| own.reachability.is_refused());
         let timed_out = self.count(broker, |own| own.reachability == Reachability::TimedOut);
@@ -245,7 +245,7 @@ impl GuardContext<'_> {
     /// Returns the brokers that may have failed together with this one.
     ///
     /// These are brokers that lag according to a node that also sees this one lag, and that have
-    /// not answered since it failed. If two processes are killed at the same time, one of them can
+    /// not responded since it failed. If two processes are killed at the same time, one of them can
     /// keep its connections open for 100 ms longer.
     fn may_have_failed_with(&self, broker: BrokerId) -> BTreeSet<BrokerId> {
         // After the longest timeout, a broker that failed at the same time counts as unreachable
@@ -272,7 +272,7 @@ impl GuardContext<'_> {
                 .any(|(report, ..)| reports_lag(report, broker) && reports_lag(report, other));
             let mut observations = self.voting_observations(other);
             if lags_too
-                && !observations.any(|(own, age)| has_answer_within(own, age, unreachable_for))
+                && !observations.any(|(own, age)| has_response_within(own, age, unreachable_for))
             {
                 suspected.insert(other);
             }
@@ -309,15 +309,15 @@ impl GuardContext<'_> {
     }
 }
 
-fn gets_answers(observation: &BrokerObservation) -> bool {
+fn gets_responses(observation: &BrokerObservation) -> bool {
     matches!(
         observation.reachability,
         Reachability::Reachable | Reachability::Late | Reachability::Recovering
     )
 }
 
-/// Returns whether the node got an answer to a request that it sent less than `span` ago.
-fn has_answer_within(
+/// Returns whether the node got a response to a request that it sent less than `span` ago.
+fn has_response_within(
     observation: &BrokerObservation,
     report_age: Duration,
     span: Duration,

@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | works | the new leader's lag, which is read again just before each step |
 //! | has a gray failure | the gap |
-//! | does not answer | the gap. While Kafka would still wait, so does a plan with too much lag |
+//! | does not respond | the gap. While Kafka would still wait, so does a plan with too much lag |
 //! | has crashed | nothing, because Kafka would delete the same records. But the new leader's lag counts if Kafka's own choice cannot be read |
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
@@ -190,7 +190,7 @@ impl PlanGaps {
                         gaps.unread_leaders.insert(leader);
                     }
                 }
-                // It never answers the read before a step, so that alone says nothing new.
+                // It never responds to the read before a step, so that alone says nothing new.
                 OldLeader::LongUnreachable if is_outdated && next_step.is_none() => {
                     gaps.unread_leaders.insert(leader);
                 }
@@ -283,8 +283,8 @@ impl PlanGaps {
 
 /// Returns whether Tanist has no log end offset of the follower that Kafka would elect by itself.
 ///
-/// Tanist cannot choose such a follower. It may only be slow to answer, and have all the records that
-/// Tanist's choice lacks.
+/// Tanist cannot choose such a follower. It may only be slow to respond, and have all the records
+/// that Tanist's choice lacks.
 fn is_kafkas_choice_unread(id: &PartitionId, plan: &Plan, context: &GuardContext<'_>) -> bool {
     let snapshot = context.snapshot;
     let Some(partition) = snapshot.metadata.partitions.get(id) else {

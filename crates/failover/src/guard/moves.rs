@@ -259,7 +259,7 @@ fn may_fail_over_fast(
         .brokers
         .iter()
         .filter(|(broker, _)| **broker != failed);
-    let has_no_answer = snapshot.has_unanswered_failover(failed)
+    let has_no_response = snapshot.has_failover_without_response(failed)
         || others.any(|(_, record)| {
             record
                 .open_requests
@@ -280,7 +280,7 @@ fn may_fail_over_fast(
         && !context.mostly_refused(failed);
 
     is_allowed
-        && !has_no_answer
+        && !has_no_response
         && !gives_up_other_copy
         && has_enough_left
         && partition.isr.len() == partition.replicas.len()

@@ -80,7 +80,7 @@ fn no_majority() {
         names(&objections(&refused(""), "n2 sees b1 reachable 60s\n")),
         ["NoMajority"]
     );
-    // One node contradicts, because it got an answer to a request that it sent after the failure.
+    // One node contradicts, because it got a response to a request that it sent after the failure.
     assert_eq!(
         objections(&refused(""), "n3 sees b1 reachable 60s sent 10ms\n"),
         [Objection::NoMajority {
@@ -370,8 +370,8 @@ fn single_replica_can_move_although_min_isr_is_two() {
 
 #[test]
 fn collateral() {
-    // Since the plan was made, b1 answers two nodes again. p7 works, and its only in-sync replica
-    // is on b1.
+    // Since the plan was made, b1 responds to two nodes again. p7 works, and its only in-sync
+    // replica is on b1.
     let alone = format!("{}broker b4\n", cut_off_from_clients())
         .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let back = "n2 sees b1 reachable 60s\np7 led b1 of 1 isr 1\n";
@@ -918,7 +918,7 @@ fn broker_is_not_removed_while_another_one_may_have_failed() {
     assert!(held(&crash, b2_may_have_failed));
     assert!(
         !held(&crash, &b2_may_have_failed.replacen("500ms", "100ms", 1)),
-        "b2 has answered since"
+        "b2 has responded since"
     );
 
     let long_ago = crash

@@ -1,7 +1,7 @@
 //! Plans `isolate.command`, which frees the clients that wait for a hung broker.
 //!
 //! New leaders do not help a producer that has sent a request to that broker. It waits until the
-//! connection answers, closes or times out, and no request to Kafka closes it (decision 13).
+//! connection responds, closes or times out, and no request to Kafka closes it (decision 13).
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tanist_model::failover::snapshot::Snapshot;
 /// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated
 /// since it was healthy.
 ///
-/// A short pause must never end a process. So the time counts from the last answer that any node
+/// A short pause must never end a process. So the time counts from the last response that any node
 /// has got, and not from the beginning of the incident. A broker that has closed its connections
 /// does not hang, however silent it is now: its host may be booting, or its pod is being replaced,
 /// and the command would end the new process.
@@ -69,7 +69,7 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
 fn silent_for(seen: &BrokerObservation) -> Duration {
     match seen.last_success_sent_ago {
         Some(ago) if !seen.was_closed => ago,
-        // A node that has never got an answer has not seen how the silence began.
+        // A node that has never got a response has not seen how the silence began.
         _ => Duration::ZERO,
     }
 }

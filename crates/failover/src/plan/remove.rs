@@ -368,14 +368,14 @@ fn objection_to_all(
 ) -> Option<NoFastFailover> {
     // The request may have halted the active controller, or the broker that got it, and would halt
     // the next one too. Each request that a broker holds can also cost replicas.
-    let is_unanswered = snapshot.has_unanswered_failover(broker);
+    let has_no_response = snapshot.has_failover_without_response(broker);
     match policy.act.fast_failover {
         FastFailover::Never => Some(NoFastFailover::SwitchedOff),
         FastFailover::Tested if !snapshot.untested_releases.is_empty() => {
             Some(NoFastFailover::UntestedRelease)
         }
         FastFailover::Tested | FastFailover::Always => {
-            is_unanswered.then_some(NoFastFailover::Unanswered)
+            has_no_response.then_some(NoFastFailover::NoResponse)
         }
     }
 }
@@ -407,7 +407,7 @@ fn objection_to(
     // partitions, their settings and the reassignments again just before it sends the request, and
     // asks whether Kafka accepts the failed broker (from Kafka 4.1 on).
     if open_requests.any(|request| request.partitions.contains(id)) {
-        Some(NoFastFailover::Unanswered)
+        Some(NoFastFailover::NoResponse)
     } else if partition.reassigning || snapshot.reassigning.contains(id) {
         Some(NoFastFailover::Reassigning)
     } else if !partition.is_fully_in_sync() {
@@ -430,7 +430,7 @@ fn objection_to(
 ///
 /// A broker that recovers before Kafka drops it stays in sync. If Tanist took it out of the ISR, a
 /// tight throttle could keep it out of sync for over 60 s. A crashed broker leaves the ISR anyway.
-/// A leader that still answers must leave too: Kafka may never fence it, and the election restarts
+/// A leader that still responds must leave too: Kafka may never fence it, and the election restarts
 /// `replica.lag.time.max.ms`.
 fn stays_under_throttle(
     broker: BrokerId,

@@ -163,9 +163,12 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
     let later = plan_for(&detect(&snapshot, &policy)[0], &snapshot, &policy).unwrap();
     assert_eq!(later.steps[0].action.name(), "RemoveFromIsr");
 
-    // Kafka has not answered the removal twice, so it is not sent again.
-    let unanswered = crashed("broker b4\nincident b1 inc-5 leader_unreachable unanswered\n");
-    assert_eq!(plan(&unanswered).steps[0].action.name(), "ReorderAndElect");
+    // Kafka has not responded to the removal twice, so it is not sent again.
+    let without_response = crashed("broker b4\nincident b1 inc-5 leader_unreachable no_response\n");
+    assert_eq!(
+        plan(&without_response).steps[0].action.name(),
+        "ReorderAndElect"
+    );
 
     // Here it has never left the ISR, because writes would still be refused.
     let needed = Err(NoPlan::BrokerNeeded((0..=5).map(partition).collect()));
@@ -241,13 +244,13 @@ fn fast_failover_risks_one_replica_at_most() {
         ),
         ("untested-release\n", NoFastFailover::UntestedRelease, 6),
         (
-            "incident b1 inc-3 broker_crashed unanswered\n",
-            NoFastFailover::Unanswered,
+            "incident b1 inc-3 broker_crashed no_response\n",
+            NoFastFailover::NoResponse,
             6,
         ),
         (
             "incident b2 inc-3 broker_crashed acted\nopen-request b2 p0..p1 3\n",
-            NoFastFailover::Unanswered,
+            NoFastFailover::NoResponse,
             2,
         ),
     ] {

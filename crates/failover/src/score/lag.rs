@@ -66,8 +66,8 @@ pub fn noise_records(age: LogEndOffsetsAge, records_per_s: u64) -> u64 {
 /// Returns which log end offsets of these eligible replicas can be compared.
 ///
 /// Each must have a fresh one, because a follower would otherwise seem to lag only for its late
-/// answer. Fresh ones also expire when the logs have grown since. That happens if the leader still
-/// runs, and the plan waits for an approval.
+/// response. Fresh ones also expire when the logs have grown since. That happens if the leader
+/// still runs, and the plan waits for an approval.
 pub(super) fn usable_age<'a>(
     eligible: impl Iterator<Item = &'a ReplicaEnds> + Clone,
     partition: &Partition,

@@ -132,9 +132,9 @@ fn old_log_end_offsets_count_only_for_a_large_lag() {
         ("ends p0..p5 2=1000 3=11001\n", [0, 6]),
         // The logs grow by more than this between two readings.
         ("ends p0..p5 2=1000 3=31000\ngrows p0..p5 8000 1\n", [3, 3]),
-        // b2 has not answered since the failure.
+        // b2 has not responded since the failure.
         ("fresh p0..p5 3=50000\n", [3, 3]),
-        // The leader has written more since both answered.
+        // The leader has written more since both responded.
         ("fresh p0..p5 2=100 3=500\n", [3, 3]),
     ] {
         assert_eq!(shares(extra), expected, "{extra}");
@@ -167,16 +167,16 @@ fn only_a_single_pause_is_forgiven_after_30_seconds() {
 
 #[test]
 fn slow_broker_leads_only_if_the_others_lack_records() {
-    let slow = |broker: &str| all_nodes(&format!("slow-answers {broker} 500ms"));
+    let slow = |broker: &str| all_nodes(&format!("slow-responses {broker} 500ms"));
 
     assert_eq!(shares(&slow("b3")), [6, 0]);
     assert_eq!(shares(&format!("{}{B2_LAGS}", slow("b3"))), [0, 6]);
-    assert_eq!(shares("n1 slow-answers b3 500ms\n"), [3, 3]);
+    assert_eq!(shares("n1 slow-responses b3 500ms\n"), [3, 3]);
 }
 
 #[test]
 fn slowness_does_not_count_if_most_brokers_are_slow() {
-    let slow = all_nodes("slow-answers b1 500ms") + &all_nodes("slow-answers b3 500ms");
+    let slow = all_nodes("slow-responses b1 500ms") + &all_nodes("slow-responses b3 500ms");
     assert_eq!(shares(&slow), [3, 3]);
 }
 

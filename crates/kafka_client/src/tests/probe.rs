@@ -22,13 +22,13 @@ const PATIENCE: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Serve,
-    /// Reads requests, but does not answer.
+    /// Reads requests, but does not respond.
     Hang,
     /// Old connections hang, new ones are served.
     HangOld,
     /// Accepts connections and closes them.
     Cap,
-    /// Answers pings with a throttle time.
+    /// Responds to pings with a throttle time.
     Throttle,
     /// All connections are closed.
     Dead,
@@ -116,11 +116,11 @@ async fn serve(
 
         requests.fetch_add(1, Ordering::Relaxed);
         let body = body(request.key, mode, &endpoints.lock().unwrap());
-        peer.answer(request.correlation, &body).await;
+        peer.respond(request.correlation, &body).await;
     }
 }
 
-/// Returns the body of an answer with as little data as the probe needs.
+/// Returns the body of a response with as little data as the probe needs.
 fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
     let mut body = BytesMut::new();
     if key == Api::ApiVersions.key() {
@@ -132,7 +132,7 @@ fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
         return versions;
     }
 
-    // Header tags, and the throttle time if the answer has one.
+    // Header tags, and the throttle time if the response has one.
     body.put_u8(0);
     if key != Api::DescribeQuorum.key() {
         body.put_i32(0);
@@ -150,7 +150,7 @@ fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
     } else if key == Api::ListPartitionReassignments.key() {
         body.put_slice(&[0, 0, 0, 1, 0]);
     } else {
-        // Empty answers to ListOffsets and DescribeConfigs.
+        // Empty responses to ListOffsets and DescribeConfigs.
         body.put_slice(&[1, 0]);
     }
 
@@ -229,11 +229,11 @@ impl Watch {
         }
     }
 
-    /// Waits until all brokers have answered a ping, and drops the observations so far.
+    /// Waits until all brokers have responded to a ping, and drops the observations so far.
     async fn warm_up(&mut self, brokers: i32) {
         let mut waiting: Vec<i32> = (1..=brokers).collect();
         self.until(|observation| {
-            waiting.retain(|broker| answered(observation, *broker).is_none());
+            waiting.retain(|broker| responded(observation, *broker).is_none());
             waiting.is_empty().then_some(())
         })
         .await;
@@ -247,10 +247,10 @@ impl Watch {
     }
 }
 
-fn answered(observation: &Observation, id: i32) -> Option<Timestamp> {
+fn responded(observation: &Observation, id: i32) -> Option<Timestamp> {
     let Fact::Ping {
         broker,
-        outcome: PingOutcome::Answered { .. },
+        outcome: PingOutcome::Responded { .. },
         sent_at,
         ..
     } = &observation.fact
@@ -372,7 +372,7 @@ async fn hanging_broker_does_not_delay_probes_of_others() {
     let times: Vec<_> = watch
         .observations
         .iter()
-        .filter_map(|observation| answered(observation, 1))
+        .filter_map(|observation| responded(observation, 1))
         .collect();
 
     assert!(times.len() > 4, "{times:?}");
@@ -398,7 +398,7 @@ async fn single_hanging_connection_is_replaced_before_timeout() {
     watch
         .until(|observation| connection_event(observation, 1, ConnectionEvent::Opened))
         .await;
-    watch.until(|observation| answered(observation, 1)).await;
+    watch.until(|observation| responded(observation, 1)).await;
     assert!(!watch.any(|observation| timed_out(observation, 1)));
 }
 
@@ -481,7 +481,7 @@ async fn requested_probe_is_sent_at_once() {
 
     let pinged = watch
         .until(|observation| {
-            answered(observation, 1)
+            responded(observation, 1)
                 .filter(|sent| requested_at <= *sent)
                 .map(|_| observation.at)
         })

@@ -27,7 +27,7 @@ use tanist_model::failover::plan::{Action, Move, Precondition, Step, StepConditi
 
 const TERM: Term = Term(3);
 
-/// Returns an answer with one partition that is led by the first of its two replicas.
+/// Returns a response with one partition that is led by the first of its two replicas.
 fn metadata() -> MetadataResponse {
     use kafka_protocol::messages::BrokerId;
     use kafka_protocol::messages::metadata_response::{
@@ -58,7 +58,7 @@ fn reassigned() -> AlterPartitionReassignmentsResponse {
     AlterPartitionReassignmentsResponse::default().with_responses(vec![topic])
 }
 
-fn answer(request: &ReceivedRequest, body: &impl Encodable) -> Vec<u8> {
+fn response_to(request: &ReceivedRequest, body: &impl Encodable) -> Vec<u8> {
     let mut bytes = bytes::BytesMut::from(&[0_u8][..]);
     body.encode(&mut bytes, request.version).unwrap();
     bytes.to_vec()
@@ -86,7 +86,7 @@ async fn apply_with_role_change(
                     // The header and the throttle time. The fake broker stands for b1 and b2.
                     let mut body = bytes::BytesMut::from(&[0_u8; 5][..]);
                     describe_cluster(&mut body, &[address.clone(), address.clone()]);
-                    peer.answer(request.correlation, &body).await;
+                    peer.respond(request.correlation, &body).await;
                     continue;
                 }
 
@@ -98,17 +98,17 @@ async fn apply_with_role_change(
 
                 keys.send(request.key).unwrap();
                 let body = if request.key == Api::Metadata.key() {
-                    answer(&request, &metadata())
+                    response_to(&request, &metadata())
                 } else if request.key == Api::ListPartitionReassignments.key() {
-                    answer(&request, &ListPartitionReassignmentsResponse::default())
+                    response_to(&request, &ListPartitionReassignmentsResponse::default())
                 } else if request.key == Api::AlterPartitionReassignments.key() {
                     roles.send_replace(then);
-                    answer(&request, &reassigned())
+                    response_to(&request, &reassigned())
                 } else {
                     return;
                 };
 
-                peer.answer(request.correlation, &body).await;
+                peer.respond(request.correlation, &body).await;
             }
         }
     })
@@ -185,7 +185,7 @@ async fn election_is_not_sent_after_a_term_change() {
         assert_eq!(sent, [metadata, list, reorder], "{then:?}: {result:?}");
         // The reorder was sent, so the result of the step must be read back.
         assert!(
-            matches!(result, Err(ApplyError::Unanswered(_))),
+            matches!(result, Err(ApplyError::NoResponse(_))),
             "{then:?}: {result:?}"
         );
     }
@@ -221,9 +221,9 @@ async fn unregister<F: Future<Output = ()> + Send + 'static>(
                 } else {
                     assert_eq!(request.key, Api::UnregisterBroker.key());
                     was_sent.store(true, Ordering::SeqCst);
-                    answer(&request, &UnregisterBrokerResponse::default())
+                    response_to(&request, &UnregisterBrokerResponse::default())
                 };
-                peer.answer(request.correlation, &body).await;
+                peer.respond(request.correlation, &body).await;
             }
         }
     })
@@ -273,7 +273,7 @@ async fn broker_that_hangs_or_closes_is_unregistered() {
 }
 
 #[tokio::test]
-async fn broker_that_answers_slowly_stays_registered() {
+async fn broker_that_responds_slowly_stays_registered() {
     let (was_sent, result) = unregister(|mut peer| async move {
         tokio::time::sleep(Duration::from_millis(400)).await;
         peer.negotiate().await;
@@ -286,11 +286,11 @@ async fn broker_that_answers_slowly_stays_registered() {
 }
 
 #[tokio::test]
-async fn broker_that_answers_with_an_error_stays_registered() {
+async fn broker_that_responds_with_an_error_stays_registered() {
     let (was_sent, result) = unregister(|mut peer| async move {
         let request = peer.request().await.unwrap();
         // ILLEGAL_SASL_STATE, no versions and no throttle: the listener wants a login.
-        peer.answer(request.correlation, &[0, 34, 1, 0, 0, 0, 0, 0])
+        peer.respond(request.correlation, &[0, 34, 1, 0, 0, 0, 0, 0])
             .await;
         peer.hang().await;
     })

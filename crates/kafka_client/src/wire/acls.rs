@@ -7,7 +7,7 @@ use kafka_protocol::messages::DescribeAclsRequest;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, WireError};
+use super::{Api, Connection, Response, ResponseError, WireError};
 use tanist_model::kafka::acl::{AclResource, ResourceType};
 
 /// Matches every resource type, pattern type, operation and permission.
@@ -25,7 +25,7 @@ impl Connection {
     pub async fn resources_with_acls(
         &self,
         within: Duration,
-    ) -> Result<Answer<BTreeSet<AclResource>>, WireError> {
+    ) -> Result<Response<BTreeSet<AclResource>>, WireError> {
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
             .with_resource_name_filter(None)

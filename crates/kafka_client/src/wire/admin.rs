@@ -24,7 +24,7 @@ use uuid::Uuid;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::reassignments::{millis, topic_name};
-use super::{Answer, Api, Connection, ResponseError, WireError};
+use super::{Api, Connection, Response, ResponseError, WireError};
 use tanist_model::change::plan::TopicToCreate;
 
 /// Kafka's result for one topic of a request. It is a success if `error` is `None`.
@@ -32,7 +32,7 @@ use tanist_model::change::plan::TopicToCreate;
 pub struct TopicOutcome {
     /// `None` if the broker does not know the topic.
     pub name: Option<String>,
-    /// Zero if the answer contains none.
+    /// Zero if the response contains none.
     pub id: Uuid,
     pub error: Option<ResponseError>,
     pub message: Option<String>,
@@ -61,7 +61,8 @@ pub struct Setting {
     pub is_own: bool,
 }
 
-/// The answer to `DescribeConfigs`. Kafka can refuse some topics or brokers and describe the rest.
+/// The response to `DescribeConfigs`. Kafka can refuse some topics or brokers and describe the
+/// rest.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Settings {
     pub found: Vec<Setting>,
@@ -93,7 +94,7 @@ impl Connection {
         &self,
         topics: &[TopicToCreate],
         within: Duration,
-    ) -> Result<Answer<Vec<TopicOutcome>>, WireError> {
+    ) -> Result<Response<Vec<TopicOutcome>>, WireError> {
         let request = CreateTopicsRequest::default()
             .with_topics(topics.iter().map(creatable).collect())
             .with_timeout_ms(millis(within));
@@ -109,7 +110,7 @@ impl Connection {
         count: i32,
         replicas: &[Vec<i32>],
         within: Duration,
-    ) -> Result<Answer<Vec<TopicOutcome>>, WireError> {
+    ) -> Result<Response<Vec<TopicOutcome>>, WireError> {
         let assignments = replicas.iter().map(|ids| {
             CreatePartitionsAssignment::default()
                 .with_broker_ids(ids.iter().copied().map(BrokerId).collect())
@@ -137,7 +138,7 @@ impl Connection {
         of: &[Configured],
         names: &[&str],
         within: Duration,
-    ) -> Result<Answer<Settings>, WireError> {
+    ) -> Result<Response<Settings>, WireError> {
         let keys: Vec<StrBytes> = names
             .iter()
             .map(|name| StrBytes::from_string((*name).to_owned()))
@@ -163,7 +164,7 @@ impl Connection {
         of: &Configured,
         settings: &[(&str, Option<&str>)],
         within: Duration,
-    ) -> Result<Answer<Vec<Altered>>, WireError> {
+    ) -> Result<Response<Vec<Altered>>, WireError> {
         let settings = settings
             .iter()
             .map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned)));
@@ -176,7 +177,7 @@ impl Connection {
         &self,
         changes: &[(Configured, BTreeMap<String, Option<String>>)],
         within: Duration,
-    ) -> Result<Answer<Vec<Altered>>, WireError> {
+    ) -> Result<Response<Vec<Altered>>, WireError> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let resources = changes.iter().map(|(of, settings)| {
             let (kind, name) = of.named();

@@ -101,7 +101,7 @@ impl Api {
             // 1 introduced `SaslAuthenticate`.
             Self::SaslHandshake => (17, 1, 1, Touch::Looks),
             Self::ApiVersions => (18, 0, 3, Touch::Looks),
-            // 8 answers for several groups at once.
+            // 8 responds for several groups at once.
             Self::OffsetFetch => (9, 8, 8, Touch::Looks),
             Self::DescribeGroups => (15, 5, 5, Touch::Looks),
             // 4 added the state, 5 (Kafka 3.8) the protocol.

@@ -11,9 +11,9 @@ use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, UnregisterBroke
 use super::connection::Decoded;
 use super::metadata::port;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError};
+use super::{Api, Connection, Endpoint, Response, ResponseError, WireError};
 
-/// One node's answer to `DescribeCluster`.
+/// One node's response to `DescribeCluster`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterView {
     pub cluster_id: String,
@@ -96,7 +96,7 @@ impl Operation {
 
 impl Connection {
     /// Lists the registered brokers.
-    pub async fn cluster(&self, within: Duration) -> Result<Answer<ClusterView>, WireError> {
+    pub async fn cluster(&self, within: Duration) -> Result<Response<ClusterView>, WireError> {
         let include_fenced = self.version(Api::DescribeCluster)? >= 2;
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(include_fenced);
         self.call(Api::DescribeCluster, &request, decode, within)
@@ -104,7 +104,7 @@ impl Connection {
     }
 
     /// Reads the permissions of this connection without testing them.
-    pub async fn allowed(&self, within: Duration) -> Result<Answer<Allowed>, WireError> {
+    pub async fn allowed(&self, within: Duration) -> Result<Response<Allowed>, WireError> {
         let request =
             DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         self.call(Api::DescribeCluster, &request, decode_allowed, within)
@@ -115,7 +115,11 @@ impl Connection {
     /// restarts.
     ///
     /// Returns [`WireError::Refused`] with `BrokerIdNotRegistered` if the broker is not registered.
-    pub async fn unregister(&self, broker: i32, within: Duration) -> Result<Answer<()>, WireError> {
+    pub async fn unregister(
+        &self,
+        broker: i32,
+        within: Duration,
+    ) -> Result<Response<()>, WireError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         self.call(Api::UnregisterBroker, &request, decode_unregister, within)
             .await

@@ -34,8 +34,8 @@ pub struct Options {
     pub rights: Rights,
     /// Time limit for connecting, and again for logging in and for negotiating versions.
     pub connect_within: Duration,
-    /// In bytes. A longer answer closes the connection. The metadata of 10,000 partitions has about
-    /// 1 MB.
+    /// In bytes. A longer response closes the connection. The metadata of 10,000 partitions has
+    /// about 1 MB.
     pub frame_bytes_max: usize,
     /// The client ID in the brokers' logs and quotas.
     pub client_id: Arc<str>,
@@ -43,7 +43,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns options without TLS and SASL, with 1 s to connect and answers of up to 16 MiB.
+    /// Returns options without TLS and SASL, with 1 s to connect and responses of up to 16 MiB.
     pub fn new(rights: Rights) -> Self {
         Self {
             security: Security::default(),
@@ -56,22 +56,22 @@ impl Options {
     }
 }
 
-/// A decoded answer from Kafka, with the times of its request.
+/// A decoded response from Kafka, with the times of its request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer<T> {
+pub struct Response<T> {
     pub body: T,
     /// The throttle time that Kafka has reported, if there was one.
     pub throttled_for: Option<Duration>,
     /// When the request was passed to the connection. The data in `body` is newer than this.
     pub asked_at: Instant,
-    /// The time between `asked_at` and the answer.
+    /// The time between `asked_at` and the response.
     pub round_trip: Duration,
 }
 
-impl<T> Answer<T> {
+impl<T> Response<T> {
     /// Converts the body and keeps the times.
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Answer<U> {
-        Answer {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Response<U> {
+        Response {
             body: convert(self.body),
             throttled_for: self.throttled_for,
             asked_at: self.asked_at,
@@ -80,14 +80,14 @@ impl<T> Answer<T> {
     }
 
     /// Adds the times of a further request for the same data, and returns its body.
-    pub(super) fn add_times<U>(&mut self, next: Answer<U>) -> U {
+    pub(super) fn add_times<U>(&mut self, next: Response<U>) -> U {
         self.round_trip = self.round_trip.saturating_add(next.round_trip);
         self.throttled_for = self.throttled_for.max(next.throttled_for);
         next.body
     }
 }
 
-/// A decoded answer: the fields that most answers have, and the body.
+/// A decoded response: the fields that most responses have, and the body.
 pub struct Decoded<T> {
     pub throttle_ms: i32,
     pub error: Option<ResponseError>,
@@ -96,7 +96,7 @@ pub struct Decoded<T> {
 }
 
 impl<T> Decoded<T> {
-    /// Returns an answer that has no error for the request as a whole.
+    /// Returns a response that has no error for the request as a whole.
     pub fn of(throttle_ms: i32, body: T) -> Self {
         Self {
             throttle_ms,
@@ -107,7 +107,7 @@ impl<T> Decoded<T> {
     }
 }
 
-/// Decodes the body of an answer in the given version.
+/// Decodes the body of a response in the given version.
 pub type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
 
 /// A connection to one listener, after the login and the negotiation of versions.
@@ -116,7 +116,7 @@ pub struct Connection {
     peer: Endpoint,
     rights: Rights,
     client_id: StrBytes,
-    greeting: Answer<Features>,
+    greeting: Response<Features>,
     next_correlation: AtomicI32,
     queue: mpsc::Sender<Outgoing>,
     closed: watch::Receiver<Option<Closed>>,
@@ -183,7 +183,7 @@ impl Connection {
             Err(_elapsed) => {
                 let peer = peer.clone();
                 let api = Api::SaslAuthenticate;
-                return Err(WireError::Unanswered {
+                return Err(WireError::NoResponse {
                     peer,
                     api,
                     within: options.connect_within,
@@ -196,7 +196,7 @@ impl Connection {
             peer: peer.clone(),
             rights: options.rights,
             client_id,
-            greeting: Answer {
+            greeting: Response {
                 body: Features::default(),
                 throttled_for: None,
                 asked_at: clock::now(),
@@ -234,8 +234,8 @@ impl Connection {
         &self.greeting.body
     }
 
-    /// Returns the first answer of the connection.
-    pub fn greeting(&self) -> &Answer<Features> {
+    /// Returns the first response of the connection.
+    pub fn greeting(&self) -> &Response<Features> {
         &self.greeting
     }
 
@@ -263,14 +263,14 @@ impl Connection {
     }
 
     /// Pings the node by asking for its supported versions.
-    pub async fn ping(&self, within: Duration) -> Result<Answer<()>, WireError> {
+    pub async fn ping(&self, within: Duration) -> Result<Response<()>, WireError> {
         let version = self.version(Api::ApiVersions)?;
         Ok(self.ask_versions(version, within).await?.map(drop))
     }
 
     /// Negotiates versions. Asks in the newest known version, and in version 0 if the node does not
     /// know it.
-    async fn negotiate(&self, within: Duration) -> Result<Answer<Features>, WireError> {
+    async fn negotiate(&self, within: Duration) -> Result<Response<Features>, WireError> {
         let newest = self
             .ask_versions(Api::ApiVersions.versions().max, within)
             .await;
@@ -279,7 +279,7 @@ impl Connection {
                 code: ResponseError::UnsupportedVersion,
                 ..
             }) => self.ask_versions(0, within).await,
-            answer => answer,
+            response => response,
         }
     }
 
@@ -287,7 +287,7 @@ impl Connection {
         &self,
         version: i16,
         within: Duration,
-    ) -> Result<Answer<Features>, WireError> {
+    ) -> Result<Response<Features>, WireError> {
         let mut request = ApiVersionsRequest::default();
         if version >= 3 {
             // The broker refuses empty names. They appear in its metrics.
@@ -311,14 +311,14 @@ impl Connection {
             })
     }
 
-    /// Sends a request in the negotiated version and decodes its answer.
+    /// Sends a request in the negotiated version and decodes its response.
     pub async fn call<T>(
         &self,
         api: Api,
         request: &impl Encodable,
         decode: Decoder<T>,
         within: Duration,
-    ) -> Result<Answer<T>, WireError> {
+    ) -> Result<Response<T>, WireError> {
         // Reads never stop, so only changes are logged by default.
         let span = match api.touch() {
             Touch::Changes => tracing::info_span!("kafka_request", %api, peer = %self.peer),
@@ -340,7 +340,7 @@ impl Connection {
         request: &impl Encodable,
         decode: Decoder<T>,
         within: Duration,
-    ) -> Result<Answer<T>, WireError> {
+    ) -> Result<Response<T>, WireError> {
         // Every request passes here, so a read-only connection cannot change Kafka.
         if !self.rights.permit(api) {
             return Err(WireError::ReadOnly {
@@ -361,12 +361,12 @@ impl Connection {
             })?;
 
         self.traffic.count_request(api);
-        let answer = self.deliver(api, correlation, frame, within).await?;
-        self.traffic.count_answer(api, answer.len());
+        let response = self.deliver(api, correlation, frame, within).await?;
+        self.traffic.count_response(api, response.len());
 
         let round_trip = asked_at.elapsed();
-        let decoded =
-            read_answer(api, version, answer, decode).map_err(|what| self.malformed(api, what))?;
+        let decoded = read_response(api, version, response, decode)
+            .map_err(|what| self.malformed(api, what))?;
         let throttled_for = u64::try_from(decoded.throttle_ms)
             .ok()
             .filter(|ms| *ms > 0)
@@ -374,7 +374,7 @@ impl Connection {
 
         let message = decoded.message.filter(|text| !text.is_empty());
         match decoded.error {
-            None => Ok(Answer {
+            None => Ok(Response {
                 body: decoded.body,
                 throttled_for,
                 asked_at,
@@ -403,7 +403,7 @@ impl Connection {
         within: Duration,
     ) -> Result<Bytes, WireError> {
         let ticket = Arc::new(Ticket::default());
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let outgoing = Outgoing {
             correlation,
             frame,
@@ -420,14 +420,14 @@ impl Connection {
             }
         }
 
-        match tokio::time::timeout(within, answer).await {
+        match tokio::time::timeout(within, response).await {
             Ok(Ok(Ok(bytes))) => Ok(bytes),
             Ok(Ok(Err(lost))) => Err(self.lost_error(api, lost.sent, lost.reason)),
-            // The task has ended without answering this request.
+            // The task has ended without responding to this request.
             Ok(Err(_gone)) => Err(self.closed_error(api, ticket.withdraw())),
             Err(_elapsed) => match ticket.withdraw() {
                 Sent::No => Err(self.unreachable(Obstacle::NeverItsTurn)),
-                Sent::Maybe => Err(WireError::Unanswered {
+                Sent::Maybe => Err(WireError::NoResponse {
                     peer: self.peer.clone(),
                     api,
                     within,
@@ -482,7 +482,7 @@ impl Connection {
     }
 }
 
-/// Returns why a node has closed a connection before the first answer.
+/// Returns why a node has closed a connection before the first response.
 fn closed_early(peer: &Endpoint, security: &Security, why: CloseReason) -> WireError {
     let peer = peer.clone();
     match (why, security.options()) {
@@ -528,8 +528,8 @@ pub(super) fn encode_frame(
     Ok(frame.freeze())
 }
 
-/// Decodes an answer and checks that there are no further bytes.
-pub(super) fn read_answer<T>(
+/// Decodes a response and checks that there are no further bytes.
+pub(super) fn read_response<T>(
     api: Api,
     version: i16,
     bytes: Bytes,
@@ -553,7 +553,7 @@ fn log_request(api: Api, took: Duration, error: Option<&WireError>) {
     let outcome = if error.is_some() {
         "the request has failed"
     } else {
-        "Kafka has answered"
+        "Kafka has responded"
     };
     let error = error.map(ToString::to_string);
 

@@ -1,7 +1,7 @@
 //! `Fetch` and `DescribeProducers`: the leader epochs and open transactions in a replica's log.
 //!
-//! Each broker answers for its own replica, even if the partition has no leader. Both requests need
-//! the right `Read` on the topic, but neither returns records.
+//! Each broker responds for its own replica, even if the partition has no leader. Both requests
+//! need the right `Read` on the topic, but neither returns records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,11 +13,11 @@ use uuid::Uuid;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
+use super::{Api, Connection, Response, ResponseError, TopicPartition, WireError, topic_name};
 use tanist_kafka_operations::FetchedEpochEnd;
 use tanist_model::basics::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 
-/// The tagged field `DivergingEpoch` of a partition in the answer to `Fetch`.
+/// The tagged field `DivergingEpoch` of a partition in the response to `Fetch`.
 const DIVERGING_EPOCH_TAG: u32 = 0;
 
 /// Where the requested epoch ends in one replica, or the error.
@@ -29,12 +29,12 @@ pub type ReplicaTransactions = (TopicPartition, BTreeSet<Offset>);
 impl Connection {
     /// Reads where these leader epochs end in this broker's replicas.
     ///
-    /// Partitions can be missing in the answer. For example, it is empty if a quota is exceeded.
+    /// Partitions can be missing in the response. For example, it is empty if a quota is exceeded.
     pub async fn epoch_ends(
         &self,
         epochs: &[(PartitionId, LeaderEpoch)],
         within: Duration,
-    ) -> Result<Answer<Vec<ReplicaEpochEnd>>, WireError> {
+    ) -> Result<Response<Vec<ReplicaEpochEnd>>, WireError> {
         let mut by_topic: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, epoch) in epochs {
             // Every epoch ends before this offset, so Kafka returns that end instead of records.
@@ -59,12 +59,12 @@ impl Connection {
     }
 
     /// Reads the transactions that are open in this broker's replicas (KIP-664). Partitions with an
-    /// error are missing in the answer.
+    /// error are missing in the response.
     pub async fn open_transactions(
         &self,
         partitions: &[TopicPartition],
         within: Duration,
-    ) -> Result<Answer<Vec<ReplicaTransactions>>, WireError> {
+    ) -> Result<Response<Vec<ReplicaTransactions>>, WireError> {
         let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for TopicPartition { topic, partition } in partitions {
             by_topic.entry(topic).or_default().push(*partition);
@@ -110,7 +110,7 @@ pub(super) fn decode_epoch_ends(
 }
 
 /// Returns `None` if the partition has neither an error nor both offsets. A broker that has become
-/// the leader can answer in this way, to send consumers to another replica (KIP-392).
+/// the leader can respond in this way, to send consumers to another replica (KIP-392).
 fn epoch_end(reader: &mut Reader, topic: TopicId) -> Result<Option<ReplicaEpochEnd>, Malformed> {
     let number = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);

@@ -1,5 +1,5 @@
-//! Tests the decoders with answers from `kafka-protocol`, with corrupted answers and with random
-//! bytes.
+//! Tests the decoders with responses from `kafka-protocol`, with corrupted responses and with
+//! random bytes.
 //!
 //! If a decoder allocates as much memory as an invalid length claims, the test process aborts.
 
@@ -8,7 +8,7 @@ use expect_test::{Expect, expect};
 use proptest::prelude::*;
 use strum::IntoEnumIterator as _;
 
-use super::connection::{Decoded, Decoder, read_answer};
+use super::connection::{Decoded, Decoder, read_response};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
@@ -35,7 +35,7 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
             error,
             message,
             body,
-        } = read_answer(api, version, bytes, decode)?;
+        } = read_response(api, version, bytes, decode)?;
         Ok(format!(
             "{body:?} throttle={throttle_ms} error={error:?} message={message:?}"
         ))
@@ -78,12 +78,12 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
 }
 
 #[test]
-fn sample_of_each_answer_is_decoded_completely() {
+fn sample_of_each_response_is_decoded_completely() {
     check_samples(expect![[r#"
         ApiVersions v0: Features { offered: {3: (0, 13)}, finalized: {}, metadata_version_max: 0, is_confluent: false } throttle=0 error=None message=None
         ApiVersions v3: Features { offered: {3: (0, 13)}, finalized: {"eligible.leader.replicas.version": 1}, metadata_version_max: 0, is_confluent: false } throttle=0 error=None message=None
         SaslHandshake v1: ["PLAIN", "SCRAM-SHA-512"] throttle=0 error=Some(UnsupportedSaslMechanism) message=None
-        SaslAuthenticate v2: AuthenticateAnswer { message: b"\x01\x02", session: Some(5s) } throttle=0 error=None message=Some("")
+        SaslAuthenticate v2: AuthenticateResponse { message: b"\x01\x02", session: Some(5s) } throttle=0 error=None message=Some("")
         Metadata v12: MetadataView { cluster_id: Some("c"), brokers: [BrokerNode { id: 1, endpoint: Endpoint { host: "h", port: 9092 }, rack: Some("a") }, BrokerNode { id: 2, endpoint: Endpoint { host: "h", port: 9092 }, rack: None }], topics: [TopicView { name: "orders", id: 00000000-0000-0000-0000-000000000009, internal: false, error: None, partitions: [PartitionView { index: 0, error: None, leader: Some(1), leader_epoch: Some(7), replicas: [1, 2], isr: [2], elr: [], offline: [1] }, PartitionView { index: 1, error: Some(LeaderNotAvailable), leader: None, leader_epoch: Some(7), replicas: [1, 2], isr: [2], elr: [], offline: [1] }] }] } throttle=3 error=None message=None
         DescribeTopicPartitions v0: TopicsPage { topics: [TopicView { name: "t", id: 00000000-0000-0000-0000-000000000002, internal: false, error: None, partitions: [PartitionView { index: 3, error: None, leader: None, leader_epoch: Some(4), replicas: [1, 2, 3], isr: [], elr: [2], offline: [1] }] }], next: Some(TopicPartition { topic: "t", partition: 4 }) } throttle=0 error=None message=None
         DescribeCluster v1: ClusterView { cluster_id: "c", controller: None, nodes: [RegisteredBroker { id: 5, endpoint: Endpoint { host: "h", port: 1 }, rack: None, fenced: false }], includes_fenced: false } throttle=0 error=None message=None
@@ -132,7 +132,7 @@ fn check_samples(expected: Expect) {
 fn permissions_are_decoded_from_kafkas_bits() {
     let allowed = |bits: i32| {
         let bytes = nodes_allowing(bits);
-        read_answer(Api::DescribeCluster, 2, bytes, cluster::decode_allowed)
+        read_response(Api::DescribeCluster, 2, bytes, cluster::decode_allowed)
             .unwrap()
             .body
     };
@@ -175,7 +175,7 @@ fn decoding_samples_cover_every_supported_version() {
 }
 
 #[test]
-fn truncated_answer_is_refused() {
+fn truncated_response_is_refused() {
     for Sample {
         api,
         version,
@@ -234,7 +234,7 @@ proptest! {
     }
 
     #[test]
-    fn decoding_corrupted_answers_never_panics(
+    fn decoding_corrupted_responses_never_panics(
         sample in any::<prop::sample::Index>(),
         edits in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
     ) {

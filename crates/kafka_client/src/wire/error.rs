@@ -1,6 +1,6 @@
 //! Errors of requests to Kafka. Each variant tells the caller what to do next.
 //!
-//! An error of a single partition is not a [`WireError`], but part of the answer.
+//! An error of a single partition is not a [`WireError`], but part of the response.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -14,10 +14,10 @@ pub enum WireError {
     /// Nothing was sent. Retry, with this or another node.
     #[error("cannot reach {peer}: {why}; nothing was sent")]
     Unreachable { peer: Endpoint, why: Obstacle },
-    /// The node accepted the connection and closed it before the first answer. This says nothing
+    /// The node accepted the connection and closed it before the first response. This says nothing
     /// about its health.
     #[error(
-        "{peer} accepted the connection and closed it before the first answer ({why}): check its \
+        "{peer} accepted the connection and closed it before the first response ({why}): check its \
          connection limits, any proxy in front of it, and whether kafka.brokers_security.protocol \
          is the protocol of the listener"
     )]
@@ -26,9 +26,9 @@ pub enum WireError {
     /// helps.
     #[error("cannot log in at {peer}: {error}")]
     LoginFailed { peer: Endpoint, error: LoginError },
-    /// There was no answer in time. Read back the result, and do not send the request again.
-    #[error("{peer} did not answer {api} within {within:?}; the request may have taken effect")]
-    Unanswered {
+    /// There was no response in time. Read back the result, and do not send the request again.
+    #[error("{peer} did not respond to {api} within {within:?}; the request may have taken effect")]
+    NoResponse {
         peer: Endpoint,
         api: Api,
         within: Duration,
@@ -53,8 +53,8 @@ pub enum WireError {
         ours: Versions,
         theirs: Option<Versions>,
     },
-    /// The answer is invalid and must be ignored. A change may have taken effect.
-    #[error("{peer} sent an invalid answer to {api}: {what}")]
+    /// The response is invalid and must be ignored. A change may have taken effect.
+    #[error("{peer} sent an invalid response to {api}: {what}")]
     Malformed {
         peer: Endpoint,
         api: Api,
@@ -100,14 +100,14 @@ impl WireError {
             | Self::ReadOnly { .. }
             | Self::Unsendable { .. } => Sent::No,
             Self::Closed { sent, .. } => *sent,
-            Self::Unanswered { .. }
+            Self::NoResponse { .. }
             | Self::Malformed { .. }
             | Self::Denied { .. }
             | Self::Refused { .. } => Sent::Maybe,
         }
     }
 
-    /// Returns Kafka's error code, if the node has answered with one.
+    /// Returns Kafka's error code, if the node has responded with one.
     pub fn code(&self) -> Option<ResponseError> {
         match self {
             Self::Denied { code, .. } | Self::Refused { code, .. } => Some(*code),

@@ -1,4 +1,4 @@
-//! A fake broker for tests, which answers with any bytes.
+//! A fake broker for tests, which responds with any bytes.
 
 #![expect(
     clippy::unwrap_used,
@@ -74,18 +74,18 @@ impl Peer {
         })
     }
 
-    /// Sends an answer. `body` must include the header tags.
-    pub async fn answer(&mut self, correlation: i32, body: &[u8]) {
+    /// Sends a response. `body` must include the header tags.
+    pub async fn respond(&mut self, correlation: i32, body: &[u8]) {
         self.stream
             .write_all(&frame(correlation, body))
             .await
             .unwrap();
     }
 
-    /// Answers `ApiVersions` with all versions that Tanist supports.
+    /// Responds to `ApiVersions` with all versions that Tanist supports.
     pub async fn negotiate(&mut self) {
         let request = self.request().await.unwrap();
-        self.answer(request.correlation, &all_versions()).await;
+        self.respond(request.correlation, &all_versions()).await;
     }
 
     /// Closes the connection with RST instead of FIN.
@@ -94,7 +94,7 @@ impl Peer {
         drop(self.stream);
     }
 
-    /// Does not answer until the client closes the connection.
+    /// Does not respond until the client closes the connection.
     pub async fn hang(mut self) {
         let mut ignored = [0; 256];
         while self
@@ -114,7 +114,8 @@ pub fn frame(correlation: i32, body: &[u8]) -> Vec<u8> {
     frame.to_vec()
 }
 
-/// Returns the body of an `ApiVersions` answer (version 3) with all versions that Tanist supports.
+/// Returns the body of an `ApiVersions` response (version 3) with all versions that Tanist
+/// supports.
 pub fn all_versions() -> Vec<u8> {
     let mut body = BytesMut::new();
     body.put_i16(0);

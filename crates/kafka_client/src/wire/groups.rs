@@ -13,10 +13,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
+use super::{Api, Connection, Response, ResponseError, TopicPartition, WireError};
 use tanist_model::answer::group::{GroupState, Member, UnwatchedGroup};
 
-/// A group in a coordinator's answer to `ListGroups`.
+/// A group in a coordinator's response to `ListGroups`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
     pub name: String,
@@ -37,7 +37,7 @@ pub enum GroupProtocol {
     Unwatched(UnwatchedGroup),
 }
 
-/// The answer or the error for each group, by its name.
+/// The response or the error for each group, by its name.
 pub type PerGroup<T> = Vec<(String, Result<T, ResponseError>)>;
 
 /// The members of a group, each with its partitions.
@@ -49,7 +49,7 @@ pub type Commits = Vec<(TopicPartition, i64, Option<i32>)>;
 impl Connection {
     /// Returns the groups that this broker coordinates. Without the right `Describe`
     /// on the cluster, Kafka lists only those that the user may describe.
-    pub async fn groups(&self, within: Duration) -> Result<Answer<Vec<ListedGroup>>, WireError> {
+    pub async fn groups(&self, within: Duration) -> Result<Response<Vec<ListedGroup>>, WireError> {
         self.call(
             Api::ListGroups,
             &ListGroupsRequest::default(),
@@ -64,7 +64,7 @@ impl Connection {
         &self,
         groups: &[String],
         within: Duration,
-    ) -> Result<Answer<PerGroup<Commits>>, WireError> {
+    ) -> Result<Response<PerGroup<Commits>>, WireError> {
         let all_topics = |id| {
             OffsetFetchRequestGroup::default()
                 .with_group_id(id)
@@ -81,7 +81,7 @@ impl Connection {
         &self,
         groups: &[String],
         within: Duration,
-    ) -> Result<Answer<PerGroup<Members>>, WireError> {
+    ) -> Result<Response<PerGroup<Members>>, WireError> {
         let request = DescribeGroupsRequest::default().with_groups(ids(groups));
         self.call(
             Api::DescribeGroups,
@@ -97,7 +97,7 @@ impl Connection {
         &self,
         groups: &[String],
         within: Duration,
-    ) -> Result<Answer<PerGroup<Members>>, WireError> {
+    ) -> Result<Response<PerGroup<Members>>, WireError> {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids(groups));
         self.call(Api::ConsumerGroupDescribe, &request, decode_members, within)
             .await
@@ -158,7 +158,7 @@ pub(super) fn decode_groups(
     })
 }
 
-/// Reads an answer that has one entry for each group. `entry` returns the name, the error code and
+/// Reads a response that has one entry for each group. `entry` returns the name, the error code and
 /// the content.
 fn per_group<T>(
     reader: &mut Reader,

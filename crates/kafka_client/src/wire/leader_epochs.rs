@@ -10,7 +10,7 @@ use kafka_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, TopicPartition, WireError, topic_name};
+use super::{Api, Connection, Response, TopicPartition, WireError, topic_name};
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
 use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
 
@@ -18,12 +18,12 @@ type PartitionEnd = (TopicPartition, LeaderEpochEnd);
 
 impl Connection {
     /// Reads the ends of epochs in partitions that this broker leads. Partitions with an error or
-    /// an unknown epoch are missing in the answer.
+    /// an unknown epoch are missing in the response.
     pub async fn leader_epoch_ends(
         &self,
         queries: &[(TopicPartition, EpochQuery)],
         within: Duration,
-    ) -> Result<Answer<Vec<PartitionEnd>>, WireError> {
+    ) -> Result<Response<Vec<PartitionEnd>>, WireError> {
         self.call(Api::OffsetForLeaderEpoch, &request(queries), decode, within)
             .await
     }

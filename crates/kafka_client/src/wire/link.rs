@@ -1,5 +1,5 @@
-//! The task of a connection: sends requests in order, assigns answers to them, and reports at once
-//! when the node has closed the connection.
+//! The task of a connection: sends requests in order, assigns responses to them, and reports at
+//! once when the node has closed the connection.
 //!
 //! Reading never waits for writing. So a closed connection is noticed even while the node accepts
 //! no more bytes.
@@ -26,7 +26,7 @@ const CORRELATION_BYTES: usize = 4;
 /// The buffer size for one read. Memory grows with the received bytes, not with the length field.
 const READ_BYTES: usize = 64 * 1024;
 
-/// The first bytes of a TLS alert. As the length of an answer, they would mean 350 MB.
+/// The first bytes of a TLS alert. As the length of a response, they would mean 350 MB.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
 /// Whether a request was sent. The caller uses this after a timeout.
@@ -56,7 +56,7 @@ impl Ticket {
     }
 }
 
-/// Why there will be no answer.
+/// Why there will be no response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lost {
     pub(super) sent: Sent,
@@ -80,7 +80,7 @@ pub(super) struct Link {
     stream_in: ReadHalf<Box<dyn ByteStream>>,
     stream_out: WriteHalf<Box<dyn ByteStream>>,
     queue: mpsc::Receiver<Outgoing>,
-    unanswered: VecDeque<SentRequest>,
+    in_flight: VecDeque<SentRequest>,
     writing: Bytes,
     /// Whether the stream may hold back written bytes, as TLS does.
     unflushed: bool,
@@ -88,8 +88,8 @@ pub(super) struct Link {
     frame_bytes_max: usize,
     closed: watch::Sender<Option<Closed>>,
     login: Login,
-    /// Number of answers so far.
-    answers: u64,
+    /// Number of responses so far.
+    responses: u64,
     /// When to log in again, if the listener limits the session.
     renew_login_at: Option<Instant>,
 }
@@ -115,14 +115,14 @@ impl Link {
             stream_in,
             stream_out,
             queue,
-            unanswered: VecDeque::new(),
+            in_flight: VecDeque::new(),
             writing: Bytes::new(),
             unflushed: false,
             read: BytesMut::new(),
             frame_bytes_max,
             closed,
             login,
-            answers: 0,
+            responses: 0,
             renew_login_at: None,
         }
     }
@@ -136,9 +136,9 @@ impl Link {
         Ok(())
     }
 
-    /// Sends a request of a login and waits for its answer. Takes no other request until then.
+    /// Sends a request of a login and waits for its response. Takes no other request until then.
     ///
-    /// Answers to earlier requests can still arrive, because the node answers in order.
+    /// Responses to earlier requests can still arrive, because the node responds in order.
     pub(super) async fn exchange(
         &mut self,
         correlation: i32,
@@ -148,12 +148,11 @@ impl Link {
             self.transfer(Queue::Closed).await?;
         }
 
-        let (reply, mut answer) = oneshot::channel();
-        self.unanswered
-            .push_back(SentRequest { correlation, reply });
+        let (reply, mut response) = oneshot::channel();
+        self.in_flight.push_back(SentRequest { correlation, reply });
         self.writing = frame;
         loop {
-            match answer.try_recv() {
+            match response.try_recv() {
                 Ok(Ok(bytes)) => return Ok(bytes),
                 Ok(Err(lost)) => return Err(lost.reason),
                 Err(TryRecvError::Closed) => return Err(CloseReason::Ours),
@@ -180,7 +179,7 @@ impl Link {
             at: clock::now(),
         }));
         self.queue.close();
-        for request in self.unanswered.drain(..) {
+        for request in self.in_flight.drain(..) {
             // The caller may have stopped waiting.
             let _ = request.reply.send(Err(Lost {
                 sent: Sent::Maybe,
@@ -243,10 +242,10 @@ impl Link {
 
     /// Returns why the node has closed the connection.
     ///
-    /// Without a login, a listener with SASL answers `ApiVersions` once and closes the connection
-    /// at the next request.
+    /// Without a login, a listener with SASL responds to `ApiVersions` once and closes the
+    /// connection at the next request.
     fn finished(&self) -> CloseReason {
-        if self.answers == 1 && !self.unanswered.is_empty() && self.login.may_be_missing() {
+        if self.responses == 1 && !self.in_flight.is_empty() && self.login.may_be_missing() {
             CloseReason::LoginFailed(LoginFailure::SaslRequired)
         } else {
             CloseReason::Finished
@@ -255,7 +254,7 @@ impl Link {
 
     fn accept(&mut self, outgoing: Outgoing) {
         if outgoing.ticket.start() {
-            self.unanswered.push_back(SentRequest {
+            self.in_flight.push_back(SentRequest {
                 correlation: outgoing.correlation,
                 reply: outgoing.reply,
             });
@@ -263,7 +262,7 @@ impl Link {
         }
     }
 
-    /// Passes all complete answers to their callers.
+    /// Passes all complete responses to their callers.
     fn deliver(&mut self) -> Result<(), CloseReason> {
         while let Some(length) = self.frame_length()? {
             if self.read.len() < LENGTH_BYTES.saturating_add(length) {
@@ -274,23 +273,23 @@ impl Link {
             let mut frame = self.read.split_to(length).freeze();
             let correlation = frame
                 .try_get_i32()
-                .map_err(|_short| self.violation("an answer has no correlation ID"))?;
+                .map_err(|_short| self.violation("a response has no correlation ID"))?;
             let request = self
-                .unanswered
+                .in_flight
                 .pop_front()
-                .ok_or_else(|| self.violation("there is no request for an answer"))?;
+                .ok_or_else(|| self.violation("there is no request for a response"))?;
 
             if request.correlation != correlation {
-                self.unanswered.push_front(request);
-                return Err(self.violation("an answer has the correlation ID of another request"));
+                self.in_flight.push_front(request);
+                return Err(self.violation("a response has the correlation ID of another request"));
             }
 
-            self.answers = self.answers.saturating_add(1);
-            if self.answers == 2 {
+            self.responses = self.responses.saturating_add(1);
+            if self.responses == 2 {
                 self.login.record_service();
             }
 
-            // If the caller's time limit has passed, the late answer is dropped here.
+            // If the caller's time limit has passed, the late response is dropped here.
             let _ = request.reply.send(Ok(frame));
         }
 
@@ -309,10 +308,10 @@ impl Link {
         let length = usize::try_from(i32::from_be_bytes(*head))
             .map_err(|_negative| self.violation("a frame has a negative length"))?;
         if length < CORRELATION_BYTES {
-            return Err(self.violation("an answer has no correlation ID"));
+            return Err(self.violation("a response has no correlation ID"));
         }
         if length > self.frame_bytes_max {
-            return Err(self.violation("an answer is longer than the limit"));
+            return Err(self.violation("a response is longer than the limit"));
         }
 
         Ok(Some(length))

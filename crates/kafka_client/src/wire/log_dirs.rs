@@ -11,7 +11,7 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicFilter, TopicPartition, WireError};
+use super::{Api, Connection, Response, ResponseError, TopicFilter, TopicPartition, WireError};
 use tanist_model::kafka::metadata::NamedPartitions;
 
 /// One directory of a broker's `log.dirs`, with the replicas in it.
@@ -41,7 +41,7 @@ pub struct HostedReplica {
 impl Connection {
     /// Lists a broker's log directories with all replicas. Use a separate connection, because this
     /// can block on a stalled disk.
-    pub async fn log_dirs(&self, within: Duration) -> Result<Answer<Vec<LogDir>>, WireError> {
+    pub async fn log_dirs(&self, within: Duration) -> Result<Response<Vec<LogDir>>, WireError> {
         self.call(Api::DescribeLogDirs, &EveryTopic, decode, within)
             .await
     }
@@ -60,8 +60,8 @@ impl Connection {
         }
 
         let names: Vec<String> = partitions.keys().cloned().collect();
-        let answer = self.metadata(TopicFilter::Named(&names), within).await?;
-        let denied = answer
+        let response = self.metadata(TopicFilter::Named(&names), within).await?;
+        let denied = response
             .body
             .topics
             .iter()

@@ -20,7 +20,7 @@ use rsasl::prelude::{Mechname, MessageSent, SASLClient, SASLConfig, Session, Ses
 use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use secrecy::{ExposeSecret as _, SecretString};
 
-use super::connection::{Decoded, Decoder, encode_frame, read_answer};
+use super::connection::{Decoded, Decoder, encode_frame, read_response};
 use super::link::Link;
 use super::reader::{Malformed, Reader};
 use super::security::{Credentials, LoginError, SaslOptions};
@@ -70,7 +70,7 @@ impl From<LoginError> for LoginEnd {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct AuthenticateAnswer {
+pub(super) struct AuthenticateResponse {
     message: Bytes,
     /// How long the session lasts. `None` if there is no limit.
     session: Option<Duration>,
@@ -90,7 +90,7 @@ impl Login {
         self.security.may_lack_sasl()
     }
 
-    /// Remembers that the node has answered more than the first request of a connection.
+    /// Remembers that the node has responded to more than the first request of a connection.
     pub(super) fn record_service(&self) {
         self.security.record_service();
     }
@@ -113,11 +113,11 @@ impl Login {
         let token = self.security.token().await?;
         let handshake = SaslHandshakeRequest::default()
             .with_mechanism(StrBytes::from_static_str(sasl.mechanism.name()));
-        let answer = self
+        let response = self
             .ask(link, Api::SaslHandshake, &handshake, decode_handshake)
             .await?;
-        if let Some(code) = answer.error {
-            return Err(refused_handshake(code, &answer.body, sasl).into());
+        if let Some(code) = response.error {
+            return Err(refused_handshake(code, &response.body, sasl).into());
         }
 
         let mut session = start_session(sasl, credentials, token)?;
@@ -133,26 +133,26 @@ impl Login {
             }
 
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-            let answer = self
+            let response = self
                 .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
                 .await?;
-            if let Some(code) = answer.error {
-                return Err(refused_login(code, answer.message.as_deref(), sasl).into());
+            if let Some(code) = response.error {
+                return Err(refused_login(code, response.message.as_deref(), sasl).into());
             }
 
-            if sasl.mechanism == SaslMechanism::OauthBearer && !answer.body.message.is_empty() {
+            if sasl.mechanism == SaslMechanism::OauthBearer && !response.body.message.is_empty() {
                 return Err(self
-                    .refused_token(link, &answer.body.message, sasl)
+                    .refused_token(link, &response.body.message, sasl)
                     .await?
                     .into());
             }
 
-            lifetime = answer.body.session;
+            lifetime = response.body.session;
             if matches!(state, State::Finished(MessageSent::Yes)) {
                 break;
             }
 
-            input = Some(answer.body.message);
+            input = Some(response.body.message);
         }
 
         Ok(lifetime.map(renewal_delay))
@@ -167,14 +167,14 @@ impl Login {
         sasl: &SaslOptions,
     ) -> Result<LoginError, LoginEnd> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(&[1]));
-        let answer = self
+        let response = self
             .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
             .await?;
         let status = serde_json::from_slice(reason)
             .ok()
-            .and_then(|answer: serde_json::Value| {
+            .and_then(|response: serde_json::Value| {
                 Some(
-                    answer
+                    response
                         .get("status")?
                         .as_str()?
                         .chars()
@@ -183,7 +183,7 @@ impl Login {
                 )
             });
 
-        let code = answer
+        let code = response
             .error
             .unwrap_or(ResponseError::SaslAuthenticationFailed);
         Ok(refused_login(code, status.as_deref(), sasl))
@@ -197,14 +197,14 @@ impl Login {
         decode: Decoder<T>,
     ) -> Result<Decoded<T>, LoginEnd> {
         let version = api.versions().max;
-        let invalid = |what: String| LoginError::new(LoginFailure::InvalidAnswer, what);
+        let invalid = |what: String| LoginError::new(LoginFailure::InvalidResponse, what);
         let frame = encode_frame(api, version, CORRELATION, &self.client_id, request)
             .map_err(|error| invalid(format!("cannot encode {api}: {error:#}")))?;
-        let answer = link.exchange(CORRELATION, frame).await?;
-        let decoded = read_answer(api, version, answer, decode);
+        let response = link.exchange(CORRELATION, frame).await?;
+        let decoded = read_response(api, version, response, decode);
         Ok(decoded.map_err(|what| {
             invalid(format!(
-                "the broker sent an invalid answer to {api} ({what})"
+                "the broker sent an invalid response to {api} ({what})"
             ))
         })?)
     }
@@ -260,7 +260,7 @@ fn refused_handshake(code: ResponseError, offered: &[String], sasl: &SaslOptions
             ),
         ),
         code => LoginError::new(
-            LoginFailure::InvalidAnswer,
+            LoginFailure::InvalidResponse,
             format!("the broker refuses to begin the login ({code})"),
         ),
     }
@@ -311,7 +311,7 @@ fn sasl_error(error: &SessionError) -> LoginError {
              your broker: check the address and the network",
         ),
         other => LoginError::new(
-            LoginFailure::InvalidAnswer,
+            LoginFailure::InvalidResponse,
             format!("the login failed ({other})"),
         ),
     }
@@ -324,7 +324,7 @@ pub(super) struct SaltedPassword {
     value: Vec<u8>,
 }
 
-/// Answers the questions of the SASL mechanisms.
+/// Responds to the questions of the SASL mechanisms.
 struct UserCallback {
     sasl: SaslOptions,
     credentials: Arc<Credentials>,
@@ -427,8 +427,8 @@ pub fn salt_password(
     salted
 }
 
-/// Decodes the answer to `SaslHandshake`, which uses Kafka's old encoding: the mechanisms that the
-/// listener offers.
+/// Decodes the response to `SaslHandshake`, which uses Kafka's old encoding: the mechanisms that
+/// the listener offers.
 pub(super) fn decode_handshake(
     reader: &mut Reader,
     _version: i16,
@@ -451,10 +451,10 @@ pub(super) fn decode_handshake(
 pub(super) fn decode_authenticate(
     reader: &mut Reader,
     _version: i16,
-) -> Result<Decoded<AuthenticateAnswer>, Malformed> {
+) -> Result<Decoded<AuthenticateResponse>, Malformed> {
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
-    let answer = reader.nullable_bytes()?.unwrap_or_default();
+    let response = reader.nullable_bytes()?.unwrap_or_default();
     let lifetime = u64::try_from(reader.i64()?)
         .ok()
         .filter(|ms| *ms > 0)
@@ -464,8 +464,8 @@ pub(super) fn decode_authenticate(
         throttle_ms: 0,
         error,
         message,
-        body: AuthenticateAnswer {
-            message: answer,
+        body: AuthenticateResponse {
+            message: response,
             session: lifetime,
         },
     })

@@ -1,6 +1,6 @@
 //! `Metadata`: brokers, topics and partitions as one broker sees them.
 //!
-//! The answer may be outdated. Ask two brokers and believe the higher leader epoch. It contains
+//! The response may be outdated. Ask two brokers and believe the higher leader epoch. It contains
 //! only unfenced brokers.
 
 use std::time::Duration;
@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Allowed, Answer, Api, Connection, Endpoint, ResponseError, WireError, topic_name};
+use super::{Allowed, Api, Connection, Endpoint, Response, ResponseError, WireError, topic_name};
 
-/// Number of topics in one request. The answer for 1,000 topics with 12 partitions each has about
+/// Number of topics in one request. The response for 1,000 topics with 12 partitions each has about
 /// 1 MB.
 const TOPICS_PER_REQUEST: usize = 1_000;
 
@@ -81,21 +81,21 @@ impl Connection {
         &self,
         topics: TopicFilter<'_>,
         within: Duration,
-    ) -> Result<Answer<MetadataView>, WireError> {
+    ) -> Result<Response<MetadataView>, WireError> {
         match topics {
             TopicFilter::All => self.metadata_of(None, within).await,
             TopicFilter::Brokers => self.metadata_of(Some(&[]), within).await,
             TopicFilter::Named(names) => {
                 let mut chunks = names.chunks(TOPICS_PER_REQUEST);
-                let mut answer = self
+                let mut response = self
                     .metadata_of(Some(chunks.next().unwrap_or_default()), within)
                     .await?;
                 for chunk in chunks {
-                    let remaining = within.saturating_sub(answer.asked_at.elapsed());
-                    let more = answer.add_times(self.metadata_of(Some(chunk), remaining).await?);
-                    answer.body.topics.extend(more.topics);
+                    let remaining = within.saturating_sub(response.asked_at.elapsed());
+                    let more = response.add_times(self.metadata_of(Some(chunk), remaining).await?);
+                    response.body.topics.extend(more.topics);
                 }
-                Ok(answer)
+                Ok(response)
             }
         }
     }
@@ -105,7 +105,7 @@ impl Connection {
         &self,
         topic: &str,
         within: Duration,
-    ) -> Result<Answer<Allowed>, WireError> {
+    ) -> Result<Response<Allowed>, WireError> {
         let request = metadata_request(Some(&[topic.to_owned()]))
             .with_include_topic_authorized_operations(true);
         self.call(Api::Metadata, &request, decode_allowed, within)
@@ -116,7 +116,7 @@ impl Connection {
         &self,
         names: Option<&[String]>,
         within: Duration,
-    ) -> Result<Answer<MetadataView>, WireError> {
+    ) -> Result<Response<MetadataView>, WireError> {
         self.call(Api::Metadata, &metadata_request(names), decode, within)
             .await
     }
@@ -152,7 +152,7 @@ fn read(reader: &mut Reader) -> Result<(i32, MetadataView, Vec<Allowed>), Malfor
     let brokers = reader.array(11, broker)?;
     let cluster_id = reader.nullable_string()?;
 
-    // In KRaft mode, the controller ID in this answer is a random broker.
+    // In KRaft mode, the controller ID in this response is a random broker.
     let _random_broker = reader.i32()?;
     let (topics, allowed) = reader.array(26, topic)?.into_iter().unzip();
     reader.tags()?;

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
+use super::{Api, Connection, Response, ResponseError, TopicPartition, WireError, topic_name};
 use tanist_model::basics::ids::Offset;
 
 const LATEST: i64 = -1;
@@ -39,7 +39,7 @@ pub type FoundRecord = (TopicPartition, Option<(Offset, u64)>);
 pub enum ReplicaSide {
     /// The log end offset of this broker's replica.
     OwnLog,
-    /// The high watermark. Only the leader answers.
+    /// The high watermark. Only the leader responds.
     HighWatermark,
 }
 
@@ -62,7 +62,7 @@ impl Connection {
         partitions: &[TopicPartition],
         side: ReplicaSide,
         within: Duration,
-    ) -> Result<Answer<Vec<EndOffset>>, WireError> {
+    ) -> Result<Response<Vec<EndOffset>>, WireError> {
         let replica = match side {
             ReplicaSide::OwnLog => -2,
             ReplicaSide::HighWatermark => -1,
@@ -74,12 +74,12 @@ impl Connection {
 
     /// Looks up one point in the log of each of these partitions, which this broker must lead.
     /// Needs only the right `Describe`. Do not mix [`LogPoint::LastStable`] with other points.
-    /// Partitions with an error are missing in the answer.
+    /// Partitions with an error are missing in the response.
     pub async fn look_up(
         &self,
         points: &[(TopicPartition, LogPoint)],
         within: Duration,
-    ) -> Result<Answer<Vec<FoundRecord>>, WireError> {
+    ) -> Result<Response<Vec<FoundRecord>>, WireError> {
         let timestamps = points.iter().map(|(partition, point)| match *point {
             LogPoint::Start => (partition, EARLIEST),
             LogPoint::LastStable | LogPoint::HighWatermark => (partition, LATEST),

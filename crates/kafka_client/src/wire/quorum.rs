@@ -1,6 +1,6 @@
 //! `DescribeQuorum`: the position of every controller and broker in the metadata log.
 //!
-//! The active controller answers. A broker forwards the request, and a standby controller refuses
+//! The active controller responds. A broker forwards the request, and a standby controller refuses
 //! it with `NOT_LEADER_OR_FOLLOWER`.
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError, topic_name};
+use super::{Api, Connection, Endpoint, Response, ResponseError, WireError, topic_name};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -34,7 +34,7 @@ pub struct QuorumReplica {
     pub id: i32,
     /// The first offset that the node does not have.
     pub log_end_offset: Option<i64>,
-    /// In milliseconds on the active controller's clock. Compare it only within the same answer.
+    /// In milliseconds on the active controller's clock. Compare it only within the same response.
     pub last_fetch_ms: Option<i64>,
     /// As `last_fetch_ms`.
     pub last_caught_up_ms: Option<i64>,
@@ -51,7 +51,7 @@ pub struct QuorumNode {
 impl Connection {
     /// Reads the position of every node. A standby controller returns [`WireError::Refused`] with
     /// `NotLeaderOrFollower`.
-    pub async fn quorum(&self, within: Duration) -> Result<Answer<Quorum>, WireError> {
+    pub async fn quorum(&self, within: Duration) -> Result<Response<Quorum>, WireError> {
         let topic = TopicData::default()
             .with_topic_name(topic_name(METADATA_TOPIC))
             .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
@@ -92,7 +92,7 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum
     }
 
     let Some(part) = part else {
-        return Err(reader.malformed("the metadata partition is missing in the answer"));
+        return Err(reader.malformed("the metadata partition is missing in the response"));
     };
 
     Ok(Decoded {

@@ -215,7 +215,7 @@ impl Reader {
         if self.bytes.is_empty() {
             Ok(())
         } else {
-            Err(self.malformed("there are bytes after the end of the answer"))
+            Err(self.malformed("there are bytes after the end of the response"))
         }
     }
 }

@@ -20,7 +20,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, PartitionOutcome, ResponseError, TopicPartition, WireError};
+use super::{
+    Api, Connection, PartitionOutcome, Response, ResponseError, TopicPartition, WireError,
+};
 use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange};
 
 /// The first version of `AlterPartitionReassignments` with `AllowReplicationFactorChange`
@@ -53,7 +55,7 @@ impl Connection {
         orders: &[Order],
         factor_change: ReplicationFactorChange,
         within: Duration,
-    ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
+    ) -> Result<Response<Vec<PartitionOutcome>>, WireError> {
         let mut by_topic: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for order in orders {
             let replicas = order
@@ -97,7 +99,7 @@ impl Connection {
         partition: TopicPartition,
         broker: i32,
         within: Duration,
-    ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
+    ) -> Result<Response<Vec<PartitionOutcome>>, WireError> {
         let api = Api::AlterPartitionReassignments;
         let version = self.version(Api::AlterPartitionReassignments)?;
         if version < FORBIDS_FACTOR_CHANGE_FROM {
@@ -120,7 +122,7 @@ impl Connection {
     pub async fn reassignments(
         &self,
         within: Duration,
-    ) -> Result<Answer<Vec<Reassigning>>, WireError> {
+    ) -> Result<Response<Vec<Reassigning>>, WireError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(within))
             .with_topics(None);
@@ -139,7 +141,7 @@ impl Connection {
         kind: ElectionKind,
         partitions: &[TopicPartition],
         within: Duration,
-    ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
+    ) -> Result<Response<Vec<PartitionOutcome>>, WireError> {
         let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for TopicPartition { topic, partition } in partitions {
             by_topic.entry(topic).or_default().push(*partition);
@@ -211,7 +213,7 @@ pub(super) fn decode_elect(
     })
 }
 
-/// Decodes the outcomes, which have the same format in both answers.
+/// Decodes the outcomes, which have the same format in both responses.
 fn outcomes(reader: &mut Reader) -> Result<Vec<PartitionOutcome>, Malformed> {
     let topics = reader.array(3, |r| {
         let topic = r.string()?;

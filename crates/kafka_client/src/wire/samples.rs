@@ -1,4 +1,5 @@
-//! Valid answers for tests, encoded by `kafka-protocol`: every request in every supported version.
+//! Valid responses for tests, encoded by `kafka-protocol`: every request in every supported
+//! version.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
@@ -35,7 +36,7 @@ fn ids(values: &[i32]) -> Vec<BrokerId> {
     values.iter().copied().map(BrokerId).collect()
 }
 
-fn sample(api: Api, version: i16, answer: &impl Encodable) -> Sample {
+fn sample(api: Api, version: i16, response: &impl Encodable) -> Sample {
     let mut bytes = BytesMut::new();
     if ApiKey::try_from(api.key())
         .unwrap()
@@ -45,7 +46,7 @@ fn sample(api: Api, version: i16, answer: &impl Encodable) -> Sample {
         bytes.extend_from_slice(&[0]);
     }
 
-    answer.encode(&mut bytes, version).unwrap();
+    response.encode(&mut bytes, version).unwrap();
     Sample {
         api,
         version,
@@ -172,11 +173,11 @@ fn quorum_of(version: i16) -> DescribeQuorumResponse {
     let node = Node::default()
         .with_node_id(BrokerId(101))
         .with_listeners(vec![listener]);
-    let answer = DescribeQuorumResponse::default().with_topics(topics);
+    let response = DescribeQuorumResponse::default().with_topics(topics);
     if version < 2 {
-        answer
+        response
     } else {
-        answer.with_nodes(vec![node])
+        response.with_nodes(vec![node])
     }
 }
 

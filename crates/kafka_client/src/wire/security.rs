@@ -124,7 +124,7 @@ struct Shared {
     /// The last token and the last error of the identity provider.
     token: watch::Sender<TokenState>,
     fetch_token_now: Arc<Notify>,
-    /// Whether a broker has ever answered an ordinary request.
+    /// Whether a broker has ever responded to an ordinary request.
     has_served: AtomicBool,
 }
 

@@ -361,8 +361,8 @@ async fn unusable_files_are_named() {
     }
 }
 
-/// Answers a login with PLAIN. Returns whether the password was right, or `None` if the client has
-/// gone.
+/// Responds to a login with PLAIN. Returns whether the password was right, or `None` if the client
+/// has gone.
 async fn serve_plain_login(peer: &mut Peer, password: &str, session_ms: i64) -> Option<bool> {
     let handshake = peer.request().await?;
     assert_eq!(handshake.key, Api::SaslHandshake.key());
@@ -376,7 +376,8 @@ async fn serve_plain_authentication(
     session_ms: i64,
 ) -> Option<bool> {
     // No error, and the mechanism PLAIN.
-    peer.answer(correlation, b"\0\0\0\0\0\x01\0\x05PLAIN").await;
+    peer.respond(correlation, b"\0\0\0\0\0\x01\0\x05PLAIN")
+        .await;
     let authenticate = peer.request().await?;
     assert_eq!(
         authenticate.key,
@@ -390,11 +391,11 @@ async fn serve_plain_authentication(
     body.put_u8(0);
     body.put_i16(if accepted { 0 } else { 58 });
 
-    // No message, an empty answer.
+    // No message, an empty response.
     body.put_slice(&[0, 1]);
     body.put_i64(session_ms);
     body.put_u8(0);
-    peer.answer(authenticate.correlation, &body).await;
+    peer.respond(authenticate.correlation, &body).await;
     Some(accepted)
 }
 
@@ -425,7 +426,7 @@ async fn connection_logs_in_again_before_its_session_ends() {
                     serve_plain_authentication(&mut peer, request.correlation, "right", 1_300)
                         .await;
                 } else {
-                    peer.answer(request.correlation, &all_versions()).await;
+                    peer.respond(request.correlation, &all_versions()).await;
                 }
             }
         }

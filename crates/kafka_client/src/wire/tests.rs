@@ -1,4 +1,4 @@
-//! Tests connections with fake brokers that send invalid answers, hang or close the connection.
+//! Tests connections with fake brokers that send invalid responses, hang or close the connection.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use uuid::Uuid;
 const SHORT: Duration = Duration::from_millis(200);
 const LONG: Duration = Duration::from_secs(10);
 
-/// An empty `DescribeLogDirs` answer: header tags, throttle time, no error, no directories, tags.
+/// An empty `DescribeLogDirs` response: header tags, throttle time, no error, no directories, tags.
 const NO_DIRS: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 1, 0];
 
 async fn open(broker: &FakeBroker) -> Connection {
@@ -47,7 +47,7 @@ where
 }
 
 #[tokio::test]
-async fn answer_that_arrives_byte_by_byte_is_read() {
+async fn response_that_arrives_byte_by_byte_is_read() {
     let broker = negotiated(|mut peer| async move {
         let request = peer.request().await.unwrap();
         for byte in frame(request.correlation, &NO_DIRS) {
@@ -57,13 +57,13 @@ async fn answer_that_arrives_byte_by_byte_is_read() {
         peer.hang().await;
     })
     .await;
-    let answer = open(&broker).await.log_dirs(LONG).await.unwrap();
-    assert_eq!(answer.body, vec![]);
-    assert_eq!(answer.throttled_for, None);
+    let response = open(&broker).await.log_dirs(LONG).await.unwrap();
+    assert_eq!(response.body, vec![]);
+    assert_eq!(response.throttled_for, None);
 }
 
 #[tokio::test]
-async fn two_answers_in_one_packet_reach_their_callers() {
+async fn two_responses_in_one_packet_reach_their_callers() {
     let broker = negotiated(|mut peer| async move {
         let first = peer.request().await.unwrap();
         let second = peer.request().await.unwrap();
@@ -88,10 +88,10 @@ async fn two_answers_in_one_packet_reach_their_callers() {
 }
 
 #[tokio::test]
-async fn answer_to_another_request_closes_the_connection() {
+async fn response_to_another_request_closes_the_connection() {
     let broker = negotiated(|mut peer| async move {
         let request = peer.request().await.unwrap();
-        peer.answer(request.correlation + 1, &NO_DIRS).await;
+        peer.respond(request.correlation + 1, &NO_DIRS).await;
         peer.hang().await;
     })
     .await;
@@ -116,9 +116,9 @@ async fn answer_to_another_request_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn unexpected_answer_closes_the_connection() {
+async fn unexpected_response_closes_the_connection() {
     let broker = negotiated(|mut peer| async move {
-        peer.answer(99, &NO_DIRS).await;
+        peer.respond(99, &NO_DIRS).await;
         peer.hang().await;
     })
     .await;
@@ -129,7 +129,7 @@ async fn unexpected_answer_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn too_long_answer_closes_the_connection() {
+async fn too_long_response_closes_the_connection() {
     for length in [i32::MAX, (16 << 20) + 1, -1, 3] {
         let broker = negotiated(move |mut peer| async move {
             peer.request().await.unwrap();
@@ -147,7 +147,7 @@ async fn too_long_answer_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn reset_during_an_answer_is_reported_at_once() {
+async fn reset_during_a_response_is_reported_at_once() {
     let broker = negotiated(|mut peer| async move {
         let request = peer.request().await.unwrap();
         let whole = frame(request.correlation, &NO_DIRS);
@@ -190,19 +190,19 @@ async fn closed_connection_reports_whether_it_ended_or_was_reset() {
 }
 
 #[tokio::test]
-async fn late_answer_is_not_taken_for_that_of_the_next_request() {
+async fn late_response_is_not_taken_for_that_of_the_next_request() {
     let broker = negotiated(|mut peer| async move {
         let first = peer.request().await.unwrap();
         let second = peer.request().await.unwrap();
-        peer.answer(first.correlation, &[1, 2, 3]).await;
-        peer.answer(second.correlation, &NO_DIRS).await;
+        peer.respond(first.correlation, &[1, 2, 3]).await;
+        peer.respond(second.correlation, &NO_DIRS).await;
         peer.hang().await;
     })
     .await;
     let connection = open(&broker).await;
     let error = connection.log_dirs(SHORT).await.unwrap_err();
     assert!(
-        matches!(error, WireError::Unanswered { within: SHORT, .. }),
+        matches!(error, WireError::NoResponse { within: SHORT, .. }),
         "{error}"
     );
 
@@ -221,7 +221,7 @@ async fn request_behind_a_blocked_one_is_not_sent() {
     let connection = Connection::open(&broker.endpoint, &options).await.unwrap();
     let large = vec!["g".repeat(1 << 10); 12 << 10];
     let first = connection.commits(&large, SHORT).await.unwrap_err();
-    assert!(matches!(first, WireError::Unanswered { .. }), "{first}");
+    assert!(matches!(first, WireError::NoResponse { .. }), "{first}");
     let second = connection.log_dirs(SHORT).await.unwrap_err();
 
     assert!(
@@ -278,7 +278,7 @@ async fn unknown_host_name_is_unreachable() {
 }
 
 #[tokio::test]
-async fn connection_closed_before_first_answer_is_reported_as_limit() {
+async fn connection_closed_before_first_response_is_reported_as_limit() {
     let broker = FakeBroker::start(|mut peer| async move {
         peer.request().await;
     })
@@ -302,7 +302,7 @@ async fn opening_times_out_if_the_broker_hangs() {
     assert!(
         matches!(
             error,
-            WireError::Unanswered {
+            WireError::NoResponse {
                 api: Api::ApiVersions,
                 ..
             }
@@ -316,11 +316,11 @@ async fn api_versions_request_falls_back_to_version_0() {
     let broker = FakeBroker::start(|mut peer| async move {
         let newest = peer.request().await.unwrap();
         assert_eq!((newest.key, newest.version), (18, 3));
-        peer.answer(newest.correlation, &[0, 35, 0, 0, 0, 0]).await;
+        peer.respond(newest.correlation, &[0, 35, 0, 0, 0, 0]).await;
         let oldest = peer.request().await.unwrap();
         assert_eq!(oldest.version, 0);
         // One request: Metadata, versions 0 to 12.
-        peer.answer(oldest.correlation, &[0, 0, 0, 0, 0, 1, 0, 3, 0, 0, 0, 12])
+        peer.respond(oldest.correlation, &[0, 0, 0, 0, 0, 1, 0, 3, 0, 0, 0, 12])
             .await;
         peer.hang().await;
     })
@@ -341,7 +341,7 @@ async fn request_without_common_version_is_unsupported() {
     let broker = FakeBroker::start(|mut peer| async move {
         let request = peer.request().await.unwrap();
         // Metadata in versions 0 to 11, which Tanist does not support.
-        peer.answer(
+        peer.respond(
             request.correlation,
             &[0, 0, 2, 0, 3, 0, 0, 0, 11, 0, 0, 0, 0, 0, 0],
         )
@@ -428,7 +428,7 @@ async fn missing_permission_is_reported_as_denied() {
     let broker = negotiated(|mut peer| async move {
         for code in [31, 41] {
             let request = peer.request().await.unwrap();
-            peer.answer(request.correlation, &[0, 0, 0, 0, 0, 0, code, 1, 0])
+            peer.respond(request.correlation, &[0, 0, 0, 0, 0, 0, code, 1, 0])
                 .await;
         }
         peer.hang().await;
@@ -462,10 +462,10 @@ async fn missing_permission_is_reported_as_denied() {
 }
 
 #[tokio::test]
-async fn answer_with_extra_bytes_is_refused() {
+async fn response_with_extra_bytes_is_refused() {
     let broker = negotiated(|mut peer| async move {
         let request = peer.request().await.unwrap();
-        peer.answer(request.correlation, &[NO_DIRS.as_slice(), &[0]].concat())
+        peer.respond(request.correlation, &[NO_DIRS.as_slice(), &[0]].concat())
             .await;
         peer.hang().await;
     })
@@ -501,15 +501,15 @@ async fn ping_sends_a_new_request() {
     let broker = negotiated(|mut peer| async move {
         let request = peer.request().await.unwrap();
         assert_eq!(request.key, Api::ApiVersions.key());
-        peer.answer(request.correlation, &all_versions()).await;
+        peer.respond(request.correlation, &all_versions()).await;
         peer.hang().await;
     })
     .await;
     open(&broker).await.ping(LONG).await.unwrap();
 }
 
-/// Starts a fake broker that answers with the sample of `api`, and passes on the decoded requests.
-async fn answering_with_sample<R: Decodable + Send + 'static>(
+/// Starts a fake broker that responds with the sample of `api`, and passes on the decoded requests.
+async fn responding_with_sample<R: Decodable + Send + 'static>(
     api: Api,
 ) -> (FakeBroker, tokio::sync::mpsc::UnboundedReceiver<R>) {
     let (sender, requests) = tokio::sync::mpsc::unbounded_channel();
@@ -524,7 +524,7 @@ async fn answering_with_sample<R: Decodable + Send + 'static>(
                 RequestHeader::decode(&mut request.bytes, 2).unwrap();
                 let body = R::decode(&mut request.bytes, request.version).unwrap();
                 sender.send(body).unwrap();
-                peer.answer(request.correlation, &sample.bytes).await;
+                peer.respond(request.correlation, &sample.bytes).await;
             }
         }
     })
@@ -535,18 +535,18 @@ async fn answering_with_sample<R: Decodable + Send + 'static>(
 
 #[tokio::test]
 async fn epoch_ends_are_fetched_beyond_all_records() {
-    let (broker, mut requests) = answering_with_sample::<FetchRequest>(Api::Fetch).await;
+    let (broker, mut requests) = responding_with_sample::<FetchRequest>(Api::Fetch).await;
     let topic = TopicId(Uuid::from_u128(9).into_bytes());
     let id = |number| PartitionId { topic, number };
     let epochs = [0, 1, 2, 3].map(|number| (id(number), LeaderEpoch(5)));
 
-    let answer = open(&broker).await.epoch_ends(&epochs, LONG).await.unwrap();
+    let response = open(&broker).await.epoch_ends(&epochs, LONG).await.unwrap();
     let found = FetchedEpochEnd {
         end: Offset(77),
         high_watermark: Offset(70),
     };
     assert_eq!(
-        answer.body,
+        response.body,
         [
             (id(0), Ok(found)),
             (id(1), Err(ResponseError::OffsetOutOfRange))
@@ -570,16 +570,16 @@ async fn epoch_ends_are_fetched_beyond_all_records() {
 #[tokio::test]
 async fn transactions_of_a_denied_partition_stay_unknown() {
     let (broker, mut requests) =
-        answering_with_sample::<DescribeProducersRequest>(Api::DescribeProducers).await;
+        responding_with_sample::<DescribeProducersRequest>(Api::DescribeProducers).await;
     let name = |number| TopicPartition::new("t", number);
 
     let connection = open(&broker).await;
-    let answer = connection
+    let response = connection
         .open_transactions(&[0, 1, 2].map(name), LONG)
         .await
         .unwrap();
     assert_eq!(
-        answer.body,
+        response.body,
         [
             (name(0), BTreeSet::from([Offset(60)])),
             (name(1), BTreeSet::new())
@@ -593,7 +593,7 @@ async fn transactions_of_a_denied_partition_stay_unknown() {
 #[tokio::test]
 async fn unclean_election_covers_only_named_partitions() {
     let (broker, mut requests) =
-        answering_with_sample::<ElectLeadersRequest>(Api::ElectLeaders).await;
+        responding_with_sample::<ElectLeadersRequest>(Api::ElectLeaders).await;
     let connection = Connection::open(&broker.endpoint, &Options::new(Rights::ReadWrite))
         .await
         .unwrap();

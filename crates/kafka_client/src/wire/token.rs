@@ -20,7 +20,7 @@ use tanist_platform::http_client::{http_client, read_body, root_cause};
 /// Limits one request to the identity provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Tokens have a few KB.
-const ANSWER_BYTES_MAX: usize = 256 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 /// Used if the identity provider does not say how long a token is valid.
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(300);
 
@@ -71,14 +71,14 @@ pub(super) struct FetchError {
 }
 
 #[derive(Deserialize)]
-struct TokenAnswer {
+struct TokenResponse {
     access_token: String,
     /// In seconds.
     expires_in: Option<u64>,
 }
 
 #[derive(Deserialize)]
-struct ErrorAnswer {
+struct ErrorResponse {
     error: String,
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn fetch(
         let reason = root_cause(&error.without_url());
         let url = &options.url;
         soon(format!(
-            "the identity provider does not answer at {url} ({reason}): start it, or correct \
+            "the identity provider does not respond at {url} ({reason}): start it, or correct \
              {SECTION}.oauth.token_url"
         ))
     };
@@ -118,27 +118,27 @@ pub(super) async fn fetch(
     let asked_at = clock::now();
     let response = request.send().await.map_err(unreachable)?;
     let status = response.status();
-    let body = read_body(response, ANSWER_BYTES_MAX)
+    let body = read_body(response, RESPONSE_BYTES_MAX)
         .await
         .map_err(unreachable)?;
     if !status.is_success() {
         return Err(refusal(sasl, options, status, &body));
     }
 
-    let answer: TokenAnswer = serde_json::from_slice(&body).map_err(|_error| {
+    let issued: TokenResponse = serde_json::from_slice(&body).map_err(|_error| {
         soon(format!(
             "{} returned no token: correct {SECTION}.oauth.token_url",
             options.url
         ))
     })?;
-    let lifetime = answer
+    let lifetime = issued
         .expires_in
         .map_or(LIFETIME_DEFAULT, Duration::from_secs);
 
     // The limit prevents an overflow.
     let expires_at = asked_at + lifetime.min(Duration::from_secs(10 * 365 * 86_400));
     Ok(Token {
-        value: answer.access_token.into(),
+        value: issued.access_token.into(),
         expires_at,
         refresh_after: refresh_delay(lifetime),
     })
@@ -200,7 +200,7 @@ fn refusal(
     };
     let code = serde_json::from_slice(body)
         .ok()
-        .map(|answer: ErrorAnswer| answer.error)
+        .map(|response: ErrorResponse| response.error)
         .filter(is_code);
     let reason = code.map_or_else(
         || status.as_u16().to_string(),

@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicR
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{
-    Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError,
+    Api, Connection, PartitionView, Response, ResponseError, TopicPartition, TopicView, WireError,
     topic_name,
 };
 use tanist_kafka_operations::timing::PARTITIONS_PER_PAGE;
@@ -32,7 +32,7 @@ impl Connection {
         &self,
         names: &[String],
         within: Duration,
-    ) -> Result<Answer<Vec<TopicView>>, WireError> {
+    ) -> Result<Response<Vec<TopicView>>, WireError> {
         let first = self.eligibility_page(names, None, within).await?;
         let mut cursor = first.body.next.clone();
         let mut result = first.map(|page| page.topics);
@@ -68,7 +68,7 @@ impl Connection {
         names: &[String],
         cursor: Option<&TopicPartition>,
         within: Duration,
-    ) -> Result<Answer<TopicsPage>, WireError> {
+    ) -> Result<Response<TopicsPage>, WireError> {
         let to_cursor = |position: &TopicPartition| {
             Cursor::default()
                 .with_topic_name(topic_name(&position.topic))

@@ -13,7 +13,7 @@ pub struct Traffic(Arc<Mutex<BTreeMap<Api, ApiTraffic>>>);
 #[derive(Debug, Default)]
 struct ApiTraffic {
     requests: u64,
-    answer_bytes: u64,
+    response_bytes: u64,
 }
 
 impl Traffic {
@@ -21,8 +21,8 @@ impl Traffic {
         lock(&self.0).entry(api).or_default().requests += 1;
     }
 
-    pub(super) fn count_answer(&self, api: Api, bytes: usize) {
-        lock(&self.0).entry(api).or_default().answer_bytes += bytes as u64;
+    pub(super) fn count_response(&self, api: Api, bytes: usize) {
+        lock(&self.0).entry(api).or_default().response_bytes += bytes as u64;
     }
 
     /// Returns the number of requests so far, by Kafka's name for them.
@@ -30,9 +30,9 @@ impl Traffic {
         self.by_name(|traffic| traffic.requests)
     }
 
-    /// Returns the size of all answers so far, without the overhead of TLS.
-    pub fn answer_bytes(&self) -> BTreeMap<String, u64> {
-        self.by_name(|traffic| traffic.answer_bytes)
+    /// Returns the size of all responses so far, without the overhead of TLS.
+    pub fn response_bytes(&self) -> BTreeMap<String, u64> {
+        self.by_name(|traffic| traffic.response_bytes)
     }
 
     fn by_name(&self, count: fn(&ApiTraffic) -> u64) -> BTreeMap<String, u64> {

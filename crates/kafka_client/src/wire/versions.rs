@@ -57,10 +57,10 @@ impl Features {
     }
 }
 
-/// Decodes an `ApiVersions` answer of version 0 or 3.
+/// Decodes an `ApiVersions` response of version 0 or 3.
 ///
-/// A node that does not know the requested version answers in version 0 with `UNSUPPORTED_VERSION`.
-/// So the error code must be read first.
+/// A node that does not know the requested version responds in version 0 with
+/// `UNSUPPORTED_VERSION`. So the error code must be read first.
 pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features>, Malformed> {
     let mut features = Features::default();
     if let Some(code) = ResponseError::try_from_code(reader.i16()?) {
@@ -136,7 +136,7 @@ mod tests {
     const SUPPORTED_TAG: u8 = 0;
     const FINALIZED_TAG: u8 = 2;
 
-    /// Decodes an answer whose only tagged field lists these features, each with level 33.
+    /// Decodes a response whose only tagged field lists these features, each with level 33.
     fn release(tag: u8, names: &[&str]) -> KafkaRelease {
         let length = |count: usize| u8::try_from(count).unwrap();
         let mut field = vec![length(names.len() + 1)];
@@ -147,10 +147,10 @@ mod tests {
         }
 
         // No error, no requests, no throttle time, and one tagged field.
-        let mut answer = vec![0, 0, 1, 0, 0, 0, 0, 1, tag, length(field.len())];
-        answer.extend(field);
+        let mut response = vec![0, 0, 1, 0, 0, 0, 0, 1, tag, length(field.len())];
+        response.extend(field);
 
-        let decoded = read(&mut Reader::new(answer.into()), 3).unwrap();
+        let decoded = read(&mut Reader::new(response.into()), 3).unwrap();
         decoded.body.release()
     }
 

@@ -1,6 +1,6 @@
 //! Reads the surviving copies of partitions without a leader, so that people can recover them.
 //!
-//! Only a leader tells its epochs when asked. Other replicas reveal them in their answer to a
+//! Only a leader tells its epochs when asked. Other replicas reveal them in their response to a
 //! `Fetch`, one epoch at a time (`docs/internals/kafka-behaviour.md`).
 
 use std::collections::BTreeMap;
@@ -13,21 +13,21 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, LogEndOffset, OffsetsReading,
+    CopiesReading, CopyResponse, Fact, LogEndOffset, OffsetsReading,
 };
 
-/// What a broker has told about its copies, with the leader epoch for which each answer holds.
-pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>;
+/// What a broker has told about its copies, with the leader epoch for which each response holds.
+pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyResponse)>;
 
 /// One broker's partitions without a leader.
 pub(super) struct LeaderlessLogs {
     epochs: BTreeMap<PartitionId, LeaderEpoch>,
-    /// `None` if the broker has not answered.
+    /// `None` if the broker has not responded.
     log_end_offsets: Option<BTreeMap<PartitionId, LogEndOffset>>,
 }
 
 impl<N: Network> Client<N> {
-    /// Picks a broker's partitions without a leader from its answer. `None` if it has none.
+    /// Picks a broker's partitions without a leader from its response. `None` if it has none.
     pub(super) fn leaderless_logs(
         &self,
         broker: BrokerId,
@@ -74,12 +74,14 @@ impl<N: Network> Client<N> {
                 // plan would elect a worse one, and Kafka would erase the better one.
                 copies.insert(
                     id,
-                    earlier.cloned().unwrap_or((epoch, CopyAnswer::NoAnswer)),
+                    earlier
+                        .cloned()
+                        .unwrap_or((epoch, CopyResponse::NoResponse)),
                 );
                 continue;
             };
             let Some(log_end_offset) = log_end_offsets.get(&id) else {
-                copies.insert(id, (epoch, CopyAnswer::NoAnswer));
+                copies.insert(id, (epoch, CopyResponse::NoResponse));
                 continue;
             };
             // A broker that knows another epoch may still copy or accept records.
@@ -91,7 +93,7 @@ impl<N: Network> Client<N> {
             }
 
             match earlier {
-                Some(same @ (_, CopyAnswer::Described(copy)))
+                Some(same @ (_, CopyResponse::Described(copy)))
                     if copy.log_end_offset == log_end_offset.offset =>
                 {
                     copies.insert(id, same.clone());
@@ -130,8 +132,8 @@ impl<N: Network> Client<N> {
                 if let Some(epoch) = search.next_question() {
                     questions.insert(*id, epoch);
                 } else {
-                    let answer = CopyAnswer::Described(search.copy.clone());
-                    copies.insert(*id, (search.present_epoch, answer));
+                    let response = CopyResponse::Described(search.copy.clone());
+                    copies.insert(*id, (search.present_epoch, response));
                 }
             }
             if questions.is_empty() {
@@ -140,18 +142,18 @@ impl<N: Network> Client<N> {
 
             self.known.count_request(broker, self.network.now());
             let request = Request::FetchEpochEnds(questions);
-            let Ok(Reply::FetchedEpochEnds(answers)) =
+            let Ok(Reply::FetchedEpochEnds(responses)) =
                 self.probe(broker, Purpose::Offsets, request).await
             else {
                 return copies;
             };
 
             searches.retain(|id, search| {
-                match answers.get(id) {
-                    Some(Ok(end)) => search.take_answer(Some(*end)),
-                    Some(Err(ResponseError::OffsetOutOfRange)) => search.take_answer(None),
+                match responses.get(id) {
+                    Some(Ok(end)) => search.take_response(Some(*end)),
+                    Some(Err(ResponseError::OffsetOutOfRange)) => search.take_response(None),
                     Some(Err(code)) if is_denial(*code) => {
-                        copies.insert(*id, (search.present_epoch, CopyAnswer::Denied));
+                        copies.insert(*id, (search.present_epoch, CopyResponse::Denied));
                         return false;
                     }
                     Some(Err(_)) | None => return false,
@@ -161,11 +163,11 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Without an answer, the transactions stay unknown until the next round, and plans say so.
+    /// Without a response, the transactions stay unknown until the next round, and plans say so.
     async fn add_open_transactions(&self, broker: BrokerId, copies: &mut KnownCopies) {
         let described: Vec<PartitionId> = copies
             .iter()
-            .filter(|(_, (_, answer))| matches!(answer, CopyAnswer::Described(copy) if copy.open_transactions.is_none()))
+            .filter(|(_, (_, response))| matches!(response, CopyResponse::Described(copy) if copy.open_transactions.is_none()))
             .map(|(id, _)| *id)
             .collect();
         if described.is_empty() {
@@ -180,7 +182,7 @@ impl<N: Network> Client<N> {
         };
 
         for (id, starts) in open {
-            if let Some((_, CopyAnswer::Described(copy))) = copies.get_mut(&id) {
+            if let Some((_, CopyResponse::Described(copy))) = copies.get_mut(&id) {
                 copy.open_transactions = Some(starts.into_iter().collect());
             }
         }
@@ -234,19 +236,19 @@ impl EpochSearch {
         (last.0 > 0 && !self.has_epoch_start).then_some(LeaderEpoch(last.0 - 1))
     }
 
-    /// Takes the answer to the next question. `None` means that the epoch is newer than the log.
-    fn take_answer(&mut self, answer: Option<FetchedEpochEnd>) {
+    /// Takes the response to the next question. `None` means that the epoch is newer than the log.
+    fn take_response(&mut self, response: Option<FetchedEpochEnd>) {
         let Some(asked) = self.next_question() else {
             return;
         };
 
         if self.copy.last_epoch.is_some_and(|last| asked < last) {
             self.copy.last_epoch_start =
-                answer.map_or(self.copy.log_end_offset, |answer| answer.end);
+                response.map_or(self.copy.log_end_offset, |response| response.end);
             self.has_epoch_start = true;
-        } else if let Some(answer) = answer {
+        } else if let Some(response) = response {
             self.copy.last_epoch = Some(asked);
-            self.copy.high_watermark = answer.high_watermark;
+            self.copy.high_watermark = response.high_watermark;
         } else {
             self.too_new = asked.0;
         }
@@ -263,11 +265,11 @@ mod tests {
         let mut rounds = 0;
         while let Some(LeaderEpoch(asked)) = search.next_question() {
             let end = Offset(if asked == last { 100 } else { 70 });
-            let answer = FetchedEpochEnd {
+            let response = FetchedEpochEnd {
                 end,
                 high_watermark: Offset(90),
             };
-            search.take_answer((asked <= last).then_some(answer));
+            search.take_response((asked <= last).then_some(response));
             rounds += 1;
         }
         (search.copy, rounds)

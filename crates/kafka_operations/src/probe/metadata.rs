@@ -20,7 +20,7 @@ use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Reg
 /// Before the first reading, the size of the cluster is not known.
 const ASSUMED_PAGES: u32 = 100;
 
-/// What some brokers have answered to the same request.
+/// The responses of some brokers to the same request.
 struct BrokerViews {
     sources: BTreeSet<BrokerId>,
     sent_at: Timestamp,
@@ -34,12 +34,12 @@ impl<N: Network> Client<N> {
     /// Reads the metadata regularly.
     pub(super) async fn watch_metadata(self: Arc<Self>) {
         for offset in 1.. {
-            // If no broker answers, they may all have new addresses.
+            // If no broker responds, they may all have new addresses.
             let is_lost = !self
                 .known
                 .brokers()
                 .into_iter()
-                .any(|broker| self.known.answers(broker));
+                .any(|broker| self.known.responds(broker));
             let found = if is_lost {
                 self.find_brokers().await
             } else {
@@ -89,7 +89,7 @@ impl<N: Network> Client<N> {
 
         let watched = self.schedule().watched_brokers(now);
         let mut brokers = self.known.candidate_brokers(0, &BTreeSet::new());
-        brokers.sort_by_key(|broker| (!self.known.answers(*broker), watched.contains(broker)));
+        brokers.sort_by_key(|broker| (!self.known.responds(*broker), watched.contains(broker)));
         let scope = self.schedule().watched_scope(now);
         self.spawn(|client| client.probe_metadata(brokers, scope));
     }
@@ -192,7 +192,7 @@ impl<N: Network> Client<N> {
             .then_some((topics, partitions))
     }
 
-    /// Sends a request for this many partitions to two of these brokers. If neither answers,
+    /// Sends a request for this many partitions to two of these brokers. If neither responds,
     /// reports why.
     async fn ask_two(
         &self,
@@ -205,7 +205,7 @@ impl<N: Network> Client<N> {
         // Two brokers that lag would agree on old ISRs, and on being active themselves.
         let first_current = brokers
             .iter()
-            .position(|broker| self.known.answers(*broker) && !self.known.lags(*broker, sent_at));
+            .position(|broker| self.known.responds(*broker) && !self.known.lags(*broker, sent_at));
         if let Some(position) = first_current
             && position >= BROKERS_PER_QUERY
         {
@@ -228,9 +228,9 @@ impl<N: Network> Client<N> {
         let mut sources = BTreeSet::new();
         let mut views = Vec::new();
         let mut current_views = Vec::new();
-        let mut error = ProbeError::NoAnswer;
+        let mut error = ProbeError::NoResponse;
         loop {
-            // After the first answer, wait only briefly for the second one.
+            // After the first response, wait only briefly for the second one.
             let limit = if views.is_empty() {
                 first_reply_within
             } else {
@@ -266,7 +266,7 @@ impl<N: Network> Client<N> {
         })
     }
 
-    /// Stores and reports the answers about the `named` topics, or about all. Returns `false` if
+    /// Stores and reports the responses about the `named` topics, or about all. Returns `false` if
     /// they do not fit to the rest of the known metadata.
     async fn report_views(
         self: &Arc<Self>,
@@ -312,10 +312,10 @@ impl<N: Network> Client<N> {
         named: Option<&BTreeSet<TopicId>>,
     ) -> Option<Arc<ClusterMetadata>> {
         let known = self.known.metadata();
-        let merged = ClusterMetadata::merge_answers(views.all)?;
+        let merged = ClusterMetadata::merge_responses(views.all)?;
 
         // A broker that lags still shows deleted topics, for as long as its disk hangs. So only the
-        // others say which topics exist. If none of them has answered, the last reading does.
+        // others say which topics exist. If none of them has responded, the last reading does.
         if views.current.is_empty() {
             views.current.extend(known.clone());
         } else if named.is_none() {

@@ -60,7 +60,7 @@ impl<N: Network> Client<N> {
     pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
         let mut remaining = brokers.into_iter();
         let mut replies = FuturesUnordered::new();
-        let mut error = ProbeError::NoAnswer;
+        let mut error = ProbeError::NoResponse;
         loop {
             if let Some(broker) = remaining.next() {
                 self.known.count_request(broker, self.network.now());
@@ -91,7 +91,7 @@ impl<N: Network> Client<N> {
                 Some(Some(other)) => error = error_of(other),
                 // All brokers have been asked, and all requests have failed.
                 Some(None) => return self.report_error(None, ProbeKind::Quorum, error).await,
-                // No answer yet: ask the next broker too.
+                // No response yet: ask the next broker too.
                 None => {}
             }
         }

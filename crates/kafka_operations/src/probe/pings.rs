@@ -1,7 +1,7 @@
 //! Pings one broker over its own connection and reports the results.
 //!
 //! This connection carries no other requests, because Kafka serves one request per connection at a
-//! time. A slow answer to another request could otherwise look like an outage.
+//! time. A slow response to another request could otherwise look like an outage.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tanist_model::failover::observation::{
 /// node busy.
 const NEW_CONNECTION_GROUPS: u32 = 8;
 
-/// An open connection, and the first answer on it.
+/// An open connection, and the first response on it.
 type Greeted<N> = (<N as Network>::Connection, Pong);
 
 struct Pinger<'a, N: Network> {
@@ -34,9 +34,9 @@ struct Pinger<'a, N: Network> {
 
 enum AfterPing<C> {
     Keep(Pong),
-    /// The broker has closed the connection or does not answer.
+    /// The broker has closed the connection or does not respond.
     Reconnect,
-    /// The broker answers on a second connection but not on the first one.
+    /// The broker responds on a second connection but not on the first one.
     Replace(C),
 }
 
@@ -71,8 +71,8 @@ impl<N: Network> Client<N> {
         let mut last_error = None;
         loop {
             self.wait_for_takeover().await;
-            // If pings get no answer, their task tries new connections all the time.
-            if self.known.answers(broker) {
+            // If pings get no response, their task tries new connections all the time.
+            if self.known.responds(broker) {
                 // Clients wait for a slow broker, too.
                 let opened = self.network.connect(
                     Peer::Broker(broker),
@@ -97,7 +97,7 @@ impl<N: Network> Client<N> {
 }
 
 impl<N: Network> Pinger<'_, N> {
-    /// Tries to connect until the broker has accepted a connection and answered on it.
+    /// Tries to connect until the broker has accepted a connection and responded on it.
     ///
     /// The first attempts follow each other quickly, because a killed broker counts as unreachable
     /// only after two refusals. After these, or after [`QUICK_CONNECTS_MAX`] attempts, the ping
@@ -190,7 +190,7 @@ impl<N: Network> Pinger<'_, N> {
                 if let Some(muted_for) = self.muted_for(last) {
                     self.client.network.sleep(muted_for).await;
                 }
-                // If the answer was late, the next ping is due at once.
+                // If the response was late, the next ping is due at once.
                 self.wait_for_next_ping(last.sent_at, interval).await;
             });
             if let Either::Left((error, _)) = select(closed.as_mut(), next).await {
@@ -206,12 +206,12 @@ impl<N: Network> Pinger<'_, N> {
         }
     }
 
-    /// Sends one ping. While the answer is late, also tries second connections.
+    /// Sends one ping. While the response is late, also tries second connections.
     ///
     /// One connection can hang while the broker is healthy, for example if a firewall has forgotten
-    /// it. Waiting only for this ping would then make the node vote against a healthy broker. An
-    /// answer on a second connection ends the silence. A frozen broker answers on neither, so its
-    /// timeout still runs out.
+    /// it. Waiting only for this ping would then make the node vote against a healthy broker. A
+    /// response on a second connection ends the silence. A frozen broker responds on neither, so
+    /// its timeout still runs out.
     async fn ping(&self, connection: &N::Connection) -> AfterPing<Greeted<N>> {
         let intervals = self.client.intervals;
         let sent_at = self.client.network.now();
@@ -227,9 +227,9 @@ impl<N: Network> Pinger<'_, N> {
         loop {
             let second_connection = pin!(self.open_after(delay));
             match select(ping.as_mut(), second_connection).await {
-                Either::Left((answer, _)) => {
+                Either::Left((response, _)) => {
                     return self
-                        .handle_answer(answer.map_err(|error| error.cause), sent_at)
+                        .handle_response(response.map_err(|error| error.cause), sent_at)
                         .await;
                 }
                 Either::Right(((_, Ok(replacement)), _)) => {
@@ -244,14 +244,14 @@ impl<N: Network> Pinger<'_, N> {
         }
     }
 
-    async fn handle_answer(
+    async fn handle_response(
         &self,
-        answer: Result<Reply, Cause>,
+        response: Result<Reply, Cause>,
         sent_at: Timestamp,
     ) -> AfterPing<Greeted<N>> {
-        match answer {
+        match response {
             Ok(Reply::Pong(pong)) => {
-                self.report_answered(pong).await;
+                self.report_response(pong).await;
                 AfterPing::Keep(pong)
             }
             Ok(_) => AfterPing::Reconnect,
@@ -276,18 +276,18 @@ impl<N: Network> Pinger<'_, N> {
             .await;
 
         self.report_event(ConnectionEvent::Opened).await;
-        self.report_answered(greeting).await;
+        self.report_response(greeting).await;
     }
 
-    async fn report_answered(&self, pong: Pong) {
+    async fn report_response(&self, pong: Pong) {
         let rtt = pong.round_trip;
         let outcome = match self.muted_for(pong) {
             Some(muted_for) => PingOutcome::Throttled { rtt, muted_for },
-            None => PingOutcome::Answered { rtt },
+            None => PingOutcome::Responded { rtt },
         };
 
         let with_throttle = rtt.saturating_add(pong.throttled_for.unwrap_or_default());
-        self.client.known.note_answer(self.broker, with_throttle);
+        self.client.known.note_response(self.broker, with_throttle);
         self.report_ping(pong.sent_at, outcome).await;
     }
 
@@ -324,7 +324,7 @@ impl<N: Network> Pinger<'_, N> {
         match error {
             Cause::ConnectionRefused => self.report_event(ConnectionEvent::Refused).await,
             Cause::ConnectTimedOut => self.report_event(ConnectionEvent::TimedOut).await,
-            Cause::NoAnswer(after) => {
+            Cause::NoResponse(after) => {
                 self.report_ping(began, PingOutcome::TimedOut { after })
                     .await
             }

@@ -57,7 +57,7 @@ impl<N: Network> Client<N> {
             let leaderless = self.leaderless_logs(broker, &asked, reading.as_ref());
 
             if let Some(reading) = reading {
-                // Without an answer, the same idle replicas have their turn again.
+                // Without a response, the same idle replicas have their turn again.
                 round = round.wrapping_add(1);
                 self.note_log_end_offsets(&asked, &reading, &mut last_ends);
                 let unreadable = asked.len().saturating_sub(reading.log_end_offsets.len());
@@ -213,25 +213,25 @@ impl<N: Network> Client<N> {
         for partitions in requests {
             self.known.count_request(follower, self.network.now());
             let led = self.led_by(follower, &partitions);
-            let mut answer = self
+            let mut response = self
                 .request_offsets(follower, partitions.clone(), led.clone())
                 .await;
-            if answer.is_none() {
+            if response.is_none() {
                 // One broken connection must not hide a lag.
-                answer = self
+                response = self
                     .request_offsets(follower, partitions, led.clone())
                     .await;
             }
 
             // The records that only a leader has must be counted before the failover goes on.
-            if let Some(answer) = &answer
+            if let Some(response) = &response
                 && !led.is_empty()
             {
-                self.network.report(Fact::Sample(answer.clone())).await;
+                self.network.report(Fact::Sample(response.clone())).await;
             }
 
-            let log_end_offsets = answer
-                .map(|answer| answer.log_end_offsets)
+            let log_end_offsets = response
+                .map(|response| response.log_end_offsets)
                 .unwrap_or_default();
             let reading = FreshLogEndOffsetsReading {
                 read,
@@ -260,7 +260,7 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns the broker's answer, or reports why there is none.
+    /// Returns the broker's response, or reports why there is none.
     async fn request_offsets(
         &self,
         broker: BrokerId,
@@ -332,7 +332,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Reads a broker's settings for a step. Returns whether its throttle as a follower is lower
-    /// than at the last reading, and `false` without an answer.
+    /// than at the last reading, and `false` without a response.
     pub(crate) async fn has_lowered_throttle(self: &Arc<Self>, broker: BrokerId) -> bool {
         let reply = self
             .probe(broker, Purpose::LogDirs, Request::BrokerSettings)

@@ -23,7 +23,7 @@ impl<N: Network> Client<N> {
     /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
     /// way to other requests, and pauses when a broker fails, which is just when the value is
     /// needed. This one does neither. It is repeated with each reading of the metadata until a
-    /// broker has answered. A refusal is an answer too, so a missing right costs one request.
+    /// broker has responded. A refusal is a response too, so a missing right costs one request.
     pub(super) fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, metadata: &ClusterMetadata) {
         let new = self.known.take_new_topics(metadata);
         if new.is_empty() {
@@ -57,7 +57,7 @@ impl<N: Network> Client<N> {
                     .candidate_brokers(offset, &BTreeSet::new())
                     .into_iter()
                     // A broker that lags would bring old settings back.
-                    .min_by_key(|id| (!self.known.answers(*id), self.known.lags(*id, began)))
+                    .min_by_key(|id| (!self.known.responds(*id), self.known.lags(*id, began)))
                 && self.known.takeover_remaining(began).is_zero()
             {
                 let is_list_due = began >= list_due_at;
@@ -105,15 +105,15 @@ impl<N: Network> Client<N> {
     }
 
     /// Asks the first of these brokers for the reassignments in progress, until one of them has
-    /// answered.
+    /// responded.
     pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
-        let mut answers: FuturesUnordered<_> = brokers
+        let mut responses: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)
             .map(|broker| self.read_reassignments(broker))
             .collect();
 
-        while let Some(error) = answers.next().await {
+        while let Some(error) = responses.next().await {
             if error.is_none() {
                 break;
             }
@@ -161,7 +161,7 @@ impl<N: Network> Client<N> {
         let topics: Vec<TopicId> = topics.into_iter().collect();
         let now = self.network.now();
         let mut sources = self.known.candidate_brokers(0, &[broker].into());
-        sources.retain(|other| self.known.answers(*other) && !self.known.lags(*other, now));
+        sources.retain(|other| self.known.responds(*other) && !self.known.lags(*other, now));
         sources.push(broker);
         sources.sort_by_key(|source| (*source < broker, *source));
 
@@ -177,7 +177,7 @@ impl<N: Network> Client<N> {
                 reply = self.probe(broker, Purpose::Background, request).await;
             }
 
-            // Without an answer, another broker is asked for the missing values in a later round.
+            // Without a response, another broker is asked for the missing values in a later round.
             let Ok(Reply::TopicSettings(settings)) = reply else {
                 let error = error_of(reply);
                 self.report_error(Some(broker), ProbeKind::TopicSettings, error)

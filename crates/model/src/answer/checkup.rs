@@ -21,7 +21,7 @@ use crate::settings::mode::Mode;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Checkup {
     pub cluster: String,
-    /// The address of the broker that answered.
+    /// The address of the broker that responded.
     pub broker: String,
     /// The release of that broker.
     pub release: KafkaRelease,
@@ -72,7 +72,7 @@ pub enum AddressProblem {
     Unreachable(String),
     /// The broker refuses the user, password or token, and gives this reason.
     LoginRefused(String),
-    /// This broker answers instead.
+    /// This broker responds instead.
     OtherBroker(BrokerId),
     /// Any other error, for example of TLS.
     Failed(String),
@@ -150,8 +150,9 @@ pub enum Access {
     NotOffered,
     /// The cluster offers the request but refuses it, for this reason.
     Refused(String),
-    /// There was no answer, for this reason.
-    Unanswered(String),
+    /// There was no response, for this reason.
+    #[serde(rename = "unanswered")]
+    NoResponse(String),
 }
 
 /// What `tanist doctor` has found out, and what follows from it.

@@ -260,7 +260,7 @@ pub struct ReplayedDecision {
 pub enum TimeoutEffect {
     Sooner,
     Later,
-    /// The broker answers in time, so Tanist does not make this decision.
+    /// The broker responds in time, so Tanist does not make this decision.
     NotMade,
     /// The records do not show whether Tanist makes this decision.
     Unknown,
@@ -295,7 +295,7 @@ pub struct OtherLeaders {
     pub again: Option<BrokerId>,
 }
 
-/// How long a broker did not answer, compared with two timeouts.
+/// How long a broker did not respond, compared with two timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Silence {
     pub broker: BrokerId,
@@ -308,12 +308,13 @@ pub struct Silence {
     pub tried_timeout: Duration,
 }
 
-/// Whether the records show when a silent broker answered again.
+/// Whether the records show when a silent broker responded again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SilenceEnd {
-    Answered,
-    /// No record shows an answer, so the silence may have lasted longer.
+    #[serde(rename = "answered")]
+    Responded,
+    /// No record shows a response, so the silence may have lasted longer.
     NotRecorded,
 }
 
@@ -429,7 +430,7 @@ impl Silence {
         match self.end {
             _ if self.tried_timeout < self.recorded_timeout => TimeoutEffect::Sooner,
             _ if self.tried_timeout <= self.lasted => TimeoutEffect::Later,
-            SilenceEnd::Answered => TimeoutEffect::NotMade,
+            SilenceEnd::Responded => TimeoutEffect::NotMade,
             SilenceEnd::NotRecorded => TimeoutEffect::Unknown,
         }
     }

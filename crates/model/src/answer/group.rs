@@ -34,7 +34,7 @@ pub struct GroupsView {
     /// user.
     pub shows_all: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
-    /// Brokers that did not answer. They may know more groups.
+    /// Brokers that did not respond. They may know more groups.
     pub silent_brokers: BTreeSet<BrokerId>,
     pub read_wall_ms: u64,
     pub cost: ReadingCost,
@@ -50,7 +50,7 @@ pub enum UnwatchedGroup {
     NoConsumers,
 }
 
-/// What it has cost the brokers to answer once about all groups.
+/// What it has cost the brokers to respond once about all groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ReadingCost {
     pub requests: u32,
@@ -204,18 +204,18 @@ pub struct Diagnosis {
     /// The mean response time of the partition's leader or of the group's coordinator, whichever is
     /// slower.
     #[serde(with = "OptionalMillis", rename = "kafka_answers_in_ms")]
-    pub kafka_answers_in: Option<Duration>,
+    pub kafka_responds_in: Option<Duration>,
 }
 
 /// Why a consumer group does not keep up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LagCause {
-    /// The group's coordinator does not answer, or it has none.
+    /// The group's coordinator does not respond, or it has none.
     NoCoordinator(Option<BrokerId>),
     /// The group's partition of `__consumer_offsets` has too few in-sync replicas.
     CommitsRefused,
-    /// The partition's leader does not answer, or it has none.
+    /// The partition's leader does not respond, or it has none.
     NoLeader(Option<BrokerId>),
     SlowBroker(BrokerId),
     /// Consumers with `read_committed` wait at the last stable offset (KIP-98).

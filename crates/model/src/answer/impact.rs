@@ -17,7 +17,7 @@ pub struct Impact {
     /// Those of them whose process may still exist, so that they need a restart.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub hung: BTreeSet<BrokerId>,
-    /// Those of them that answer, although Kafka has fenced them.
+    /// Those of them that respond, although Kafka has fenced them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fenced_but_running: BTreeSet<BrokerId>,
     /// Those of them that run, but whose disks hang.
@@ -49,7 +49,7 @@ pub struct Impact {
 pub enum Availability {
     /// Clients can neither write nor read.
     NoLeader,
-    /// Kafka still names a leader, but it does not answer.
+    /// Kafka still names a leader, but it does not respond.
     LeaderUnreachable,
     /// Writes with `acks=all` fail or time out.
     RefusesWrites,
@@ -82,7 +82,7 @@ pub struct PartitionsAtRisk {
 pub enum BrokerTrouble {
     #[default]
     Down,
-    /// They leave connections open without an answer, and Kafka still counts on them.
+    /// They leave connections open without a response, and Kafka still counts on them.
     Unresponsive,
     /// They run, but clients cannot reach them.
     CutOff,

@@ -156,7 +156,7 @@ impl OperatorResponse {
         }
     }
 
-    /// Returns what to tell somebody whose request got no answer in time. A question cannot have
+    /// Returns what to tell somebody whose request got no response in time. A question cannot have
     /// taken effect.
     pub fn unanswered(request: &RequestBody) -> Self {
         if request.only_reads() {
@@ -302,6 +302,6 @@ pub enum RequestRefusal {
     GroupsNotRead,
     /// This node cannot read the files with the recorded changes of the cluster.
     EventsUnreadable,
-    /// A request that only reads got no answer in time.
+    /// A request that only reads got no response in time.
     Unanswered,
 }

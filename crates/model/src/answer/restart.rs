@@ -27,7 +27,7 @@ pub enum RestartNext {
     WaitForReturn(BTreeSet<KafkaProcess>),
     /// These brokers do not work, or have replicas that are not in sync.
     WaitForBrokers(BTreeSet<BrokerId>),
-    /// These controllers do not follow the active one. Empty if the active one does not answer.
+    /// These controllers do not follow the active one. Empty if the active one does not respond.
     WaitForControllers(BTreeSet<ControllerId>),
     /// This change demotes or promotes brokers.
     WaitForChange(Box<ChangeSummary>),

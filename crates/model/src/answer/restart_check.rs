@@ -47,7 +47,7 @@ pub enum RestartObjection {
     /// This other broker is down. Whatever has stopped it, such as new settings, may stop the next
     /// one too.
     OtherDown { broker: BrokerId },
-    /// The incident of this other broker is open, although it answers.
+    /// The incident of this other broker is open, although it responds.
     OpenIncident {
         broker: BrokerId,
         incident: IncidentId,

@@ -61,7 +61,7 @@ pub struct StatusView {
     /// The mode in the leader's settings.
     pub mode: Mode,
     pub fast_failover: FastFailover,
-    /// The Kafka releases of the brokers that have answered this node.
+    /// The Kafka releases of the brokers that have responded to this node.
     pub releases: BTreeSet<KafkaRelease>,
     /// The settings of Tanist that people have changed while it was running.
     pub settings: ChangedSettings,
@@ -80,8 +80,8 @@ pub struct StatusView {
     pub nodes: Vec<NodeView>,
     pub controller: Option<ControllerId>,
     pub brokers: Vec<BrokerView>,
-    /// Leaders whose partitions may not work, even if they answer: they have a finding, or have just
-    /// taken over writes that waited.
+    /// Leaders whose partitions may not work, even if they respond: they have a finding, or have
+    /// just taken over writes that waited.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub doubted_leaders: BTreeSet<BrokerId>,
     pub incidents: Vec<IncidentView>,
@@ -203,10 +203,10 @@ pub struct BrokerView {
 /// How long one node tolerates the silence of a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DetectionView {
-    /// The usual time between two answers (moving average).
+    /// The usual time between two responses (moving average).
     #[serde(with = "Millis", rename = "response_gap_ms")]
     pub response_gap: Duration,
-    /// The longest pause of the last day after which the broker answered again. Zero if there was
+    /// The longest pause of the last day after which the broker responded again. Zero if there was
     /// none.
     #[serde(with = "Millis", rename = "longest_pause_ms")]
     pub longest_pause: Duration,
@@ -271,11 +271,12 @@ pub enum FailbackDelay {
     /// The broker must first get back the replicas that it has lost.
     LostReplicas,
     /// The time began again, because the broker paused for seconds.
-    AnsweredLate,
+    #[serde(rename = "answered_late")]
+    RespondedLate,
     /// The broker has paused several times in the last minutes. The time does not count until that
     /// is over.
     KeepsPausing,
-    /// The broker answers slowly or copies late, while most others do not.
+    /// The broker responds slowly or copies late, while most others do not.
     Slow,
     /// The broker is suspected. It first gets one partition as a trial.
     NeedsTrial,
@@ -363,7 +364,7 @@ impl StatusView {
         self.nodes.len() == 1
     }
 
-    /// Returns the brokers that more nodes fail to reach than get an answer from.
+    /// Returns the brokers that more nodes fail to reach than get a response from.
     pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
         self.brokers
             .iter()
@@ -381,20 +382,20 @@ impl BrokerView {
         self.observed_by(Reachability::is_unreachable) < reached
     }
 
-    /// Returns whether more nodes fail to reach the broker than get an answer.
+    /// Returns whether more nodes fail to reach the broker than get a response.
     pub fn is_unreachable(&self) -> bool {
-        self.observed_by(Reachability::answers) < self.observed_by(Reachability::is_unreachable)
+        self.observed_by(Reachability::responds) < self.observed_by(Reachability::is_unreachable)
     }
 
-    /// Returns whether more nodes get answers from the broker than not. It may have answered again
-    /// only just now.
-    pub fn answers(&self) -> bool {
-        self.observed_by(Reachability::is_unreachable) < self.observed_by(Reachability::answers)
+    /// Returns whether more nodes get responses from the broker than not. It may have responded
+    /// again only just now.
+    pub fn responds(&self) -> bool {
+        self.observed_by(Reachability::is_unreachable) < self.observed_by(Reachability::responds)
     }
 
-    /// Returns whether the broker answers, although Kafka has fenced or unregistered it.
+    /// Returns whether the broker responds, although Kafka has fenced or unregistered it.
     pub fn is_fenced_but_running(&self) -> bool {
-        !matches!(self.state, BrokerState::Active | BrokerState::ShuttingDown) && self.answers()
+        !matches!(self.state, BrokerState::Active | BrokerState::ShuttingDown) && self.responds()
     }
 
     /// Returns whether more nodes see the broker lag in the metadata log than not.

@@ -217,7 +217,7 @@ impl CostMeter {
                 self.lagged_since.get_or_insert(since);
             }
 
-            // If a disk hangs, writes stop when the broker begins to lag. It answers until all its
+            // If a disk hangs, writes stop when the broker begins to lag. It responds until all its
             // threads wait for the disk.
             self.suspected_at = match self.lagged_since {
                 Some(lagged) if lags || finding.kind.hangs() => lagged.min(since),

@@ -123,7 +123,7 @@ impl ChangePlan {
     }
 }
 
-/// One step of a change. Kafka answers it within a second, and then copies data if it has to.
+/// One step of a change. Kafka responds to it within a second, and then copies data if it has to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeStep {

@@ -117,8 +117,9 @@ pub struct ElectableCopy {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum MissingCopy {
-    /// Kafka lists the broker as active, but it does not answer, or its log directory has failed.
-    NoAnswer,
+    /// Kafka lists the broker as active, but it does not respond, or its log directory has failed.
+    #[serde(rename = "no_answer")]
+    NoResponse,
     Down,
     /// Kafka accepts no list of replicas with this broker, so the recovery removes its replica.
     Unregistered,
@@ -164,7 +165,7 @@ impl PartitionRecovery {
         self.best.copy.broker
     }
 
-    /// Returns all copies that have answered, the best one first.
+    /// Returns all copies that have responded, the best one first.
     pub fn copies(&self) -> impl Iterator<Item = &ElectableCopy> {
         std::iter::once(&self.best).chain(&self.others)
     }
@@ -223,7 +224,7 @@ impl PartitionRecovery {
         let has_returned = self
             .missing
             .iter()
-            .any(|(broker, why)| *why != MissingCopy::NoAnswer && metadata.is_active(*broker));
+            .any(|(broker, why)| *why != MissingCopy::NoResponse && metadata.is_active(*broker));
         let is_same_partition = partition.leader_epoch == self.leader_epoch
             && has_same_brokers(&partition.replicas, &self.replicas);
 
@@ -241,13 +242,13 @@ impl PartitionRecovery {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryObstacle {
-    /// No replica answers.
+    /// No replica responds.
     NoCopy,
     /// Tanist lacks the right `Read` on the topic, without which Kafka does not tell the epochs.
     EpochsDenied,
     /// This running broker has not described its copy yet. Tanist asks every 5 s.
     NotReadYet(BrokerId),
-    /// This broker answers and may have the best copy, but Kafka elects no fenced broker.
+    /// This broker responds and may have the best copy, but Kafka elects no fenced broker.
     FencedButRunning(BrokerId),
     /// A reassignment is still adding the best copy, and Kafka deletes it if that is cancelled.
     BestCopyIsBeingAdded,

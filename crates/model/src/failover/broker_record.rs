@@ -87,8 +87,9 @@ pub struct BrokerOutage {
     /// another tool probably wants them there.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moved_away_twice: PartitionSet,
-    /// Whether Kafka has neither answered nor carried out a fast failover.
-    pub has_unanswered_failover: bool,
+    /// Whether Kafka has neither responded to nor carried out a fast failover.
+    #[serde(rename = "has_unanswered_failover")]
+    pub has_failover_without_response: bool,
     /// The partition of the trial that people were last asked to approve. Later plans keep it,
     /// because an answer counts only for the same plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,7 +119,7 @@ pub struct Repair {
     /// rejection and the question end when this fault is over, or when another one begins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fault_left_to_person: Option<FindingKind>,
-    /// Whether a fast failover has removed replicas although Kafka answered it in time. This
+    /// Whether a fast failover has removed replicas although Kafka responded to it in time. This
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
@@ -324,7 +325,7 @@ impl BrokerOutage {
             removed_from_isr: PartitionSet::default(),
             moved_away: PartitionSet::default(),
             moved_away_twice: PartitionSet::default(),
-            has_unanswered_failover: false,
+            has_failover_without_response: false,
             proposed_trial: None,
             reviews: OutageReviews::default(),
             held_by_requests: Vec::new(),

@@ -23,7 +23,7 @@ use crate::kafka::metadata::{Partition, PartitionSet};
 pub enum CopyObstacle {
     /// Its replication throttle as a follower is below its traffic.
     Throttle,
-    /// It answers, but has a failure that stops its fetches.
+    /// It responds, but has a failure that stops its fetches.
     Finding(FindingKind),
     /// Writes to the partition wait for it already, and a new leader is no cure.
     Stalled,

@@ -233,7 +233,7 @@ pub enum NoPlan {
     LeftInIsr(Vec<LeftInIsr>),
     /// The broker has not been healthy for long enough to lead again.
     NotStableYet,
-    /// The broker answers slowly or copies late, so it does not lead again yet.
+    /// The broker responds slowly or copies late, so it does not lead again yet.
     Slow,
     /// When the broker led one partition again, the followers did not copy from it.
     NotCopied,

@@ -116,8 +116,9 @@ pub enum NoFastFailover {
     /// `act.fast_failover` is `never`.
     SwitchedOff,
     UntestedRelease,
-    /// Kafka has not answered an earlier request of this kind.
-    Unanswered,
+    /// Kafka has not responded to an earlier request of this kind.
+    #[serde(rename = "unanswered")]
+    NoResponse,
     Reassigning,
     /// Kafka might refuse a list of these replicas, because a broker is cordoned or not registered.
     ReplicaRefused,
@@ -150,7 +151,7 @@ pub enum NoFastFailover {
 pub struct OpenRequest {
     pub partitions: PartitionSet,
     /// The brokers that may still pass the request on to the controllers. Empty if Kafka has
-    /// answered it, but may have begun to remove replicas.
+    /// responded to it, but may have begun to remove replicas.
     pub held_by: BTreeSet<BrokerId>,
 }
 
@@ -158,7 +159,8 @@ pub struct OpenRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestEnd {
-    Answered,
+    #[serde(rename = "answered")]
+    Responded,
     /// The brokers that may have held it have stopped, or have been connected to the controllers
     /// for long enough.
     NoLongerHeld,

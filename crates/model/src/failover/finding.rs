@@ -52,7 +52,7 @@ pub struct Vote {
 pub enum Ballot {
     /// The node reports the broker as unreachable.
     Unreachable,
-    /// The broker answered a request that the node sent after the broker was first reported as
+    /// The broker responded to a request that the node sent after the broker was first reported as
     /// unreachable.
     Reachable,
     /// The node reports neither, for example because the broker is late.

@@ -31,38 +31,39 @@ pub enum FindingKind {
     BrokerRecovering,
     /// The broker has completed a controlled shutdown.
     BrokerShutDown,
-    /// A leader does not answer, and it is not yet known whether it still follows the metadata log.
+    /// A leader does not respond, and it is not yet known whether it still follows the metadata
+    /// log.
     LeaderUnreachable,
     /// The broker refuses connections and lags in the metadata log: its process has ended.
     BrokerCrashed,
-    /// The broker does not answer and lags in the metadata log: the process is frozen, or the host
+    /// The broker does not respond and lags in the metadata log: the process is frozen, or the host
     /// is down or cut off.
     BrokerUnresponsive,
     /// The broker is unreachable for clients but still follows the metadata log.
     ClientListenerUnreachable,
-    /// The broker answers and reaches the controllers, but stores neither the metadata log nor
+    /// The broker responds and reaches the controllers, but stores neither the metadata log nor
     /// records.
     DiskStalled,
-    /// The broker leads and answers, but no follower copies from it.
+    /// The broker leads and responds, but no follower copies from it.
     FollowersCutOff,
-    /// The broker answers and is in sync according to Kafka, but does not copy from several
+    /// The broker responds and is in sync according to Kafka, but does not copy from several
     /// leaders.
     SlowFollower,
     /// Writes to partitions of this leader have waited for followers for half of
     /// `replica.lag.time.max.ms`. The leader or these followers can be the cause.
     WritesStuck,
-    /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its
+    /// The broker responds but lags in the metadata log: it is cut off from the controllers, or its
     /// disk has stalled while clients write nothing.
     MetadataLagging,
-    /// The broker answers but is unregistered, so it needs a restart.
+    /// The broker responds but is unregistered, so it needs a restart.
     UnregisteredButRunning,
     ConflictingViews,
     /// Too few nodes can judge the broker.
     Unknown,
 }
 
-/// What one node has seen of a broker that answers, but does not do its work. Kafka does not notice
-/// such a failure.
+/// What one node has seen of a broker that responds, but does not do its work. Kafka does not
+/// notice such a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrayFailure {
     /// A kind for which [`FindingKind::is_gray`] holds.
@@ -115,7 +116,7 @@ impl FindingKind {
         )
     }
 
-    /// Returns `true` if the broker answers Tanist, but writes do not work because of it.
+    /// Returns `true` if the broker responds to Tanist, but writes do not work because of it.
     pub fn is_gray(self) -> bool {
         matches!(
             self,
@@ -128,12 +129,13 @@ impl FindingKind {
         matches!(self, Self::FollowersCutOff | Self::WritesStuck)
     }
 
-    /// Returns `true` if the broker keeps connections open, but does not answer the writes on them.
+    /// Returns `true` if the broker keeps connections open, but does not respond to the writes on
+    /// them.
     pub fn hangs(self) -> bool {
         matches!(self, Self::BrokerUnresponsive | Self::DiskStalled)
     }
 
-    /// Returns `true` if Tanist answers this kind with a failover.
+    /// Returns `true` if Tanist responds to this kind with a failover.
     pub fn needs_failover(self) -> bool {
         self.is_failure() || self.is_gray()
     }
@@ -148,7 +150,7 @@ impl FindingKind {
     pub fn is_other_fault_than(self, earlier: Self) -> bool {
         let can_be_renamed = |from: Self, to: Self| match from {
             Self::LeaderUnreachable => to.is_failure() || to.hangs(),
-            // A broker whose disk hangs soon stops answering, too.
+            // A broker whose disk hangs soon stops responding, too.
             Self::DiskStalled => to.hangs(),
             // A broker that is cut off from the others fails both as a leader and as a follower.
             Self::FollowersCutOff | Self::WritesStuck | Self::SlowFollower => {

@@ -49,7 +49,7 @@ pub enum Fact {
     Ping {
         broker: BrokerId,
         listener: Listener,
-        /// Only the answer to a request that was sent after a failure shows that the broker works
+        /// Only the response to a request that was sent after a failure shows that the broker works
         /// again.
         sent_at: Timestamp,
         outcome: PingOutcome,
@@ -69,11 +69,11 @@ pub enum Fact {
     ClusterMetadata(MetadataReading),
     Quorum(QuorumReading),
     Offsets(OffsetsReading),
-    /// The answer of one broker to [`ProbeRequest::Sample`].
+    /// The response of one broker to [`ProbeRequest::Sample`].
     Sample(OffsetsReading),
     FreshLogEndOffsets(FreshLogEndOffsetsReading),
     Copies(CopiesReading),
-    /// The broker has passed a request on to the active controller, and has returned the answer.
+    /// The broker has passed a request on to the active controller, and has returned the response.
     Forwarded {
         broker: BrokerId,
         sent_at: Timestamp,
@@ -96,15 +96,15 @@ pub enum Fact {
         broker: BrokerId,
         settings: Arc<BrokerSettings>,
     },
-    /// The answer to [`ProbeRequest::LeaderEpochEnds`].
+    /// The response to [`ProbeRequest::LeaderEpochEnds`].
     LeaderEpochEnds(EpochEndsReading),
     /// What a broker has said about itself on a new connection.
     Release {
         broker: BrokerId,
         release: KafkaRelease,
     },
-    /// Kafka has answered a request of this node after the step had ended.
-    LateAnswer(OpenRequest),
+    /// Kafka has responded to a request of this node after the step had ended.
+    LateResponse(OpenRequest),
     /// How well this node itself runs.
     LocalHealth(LocalHealthSample),
     /// A probe without a result. This says nothing about the broker's health.
@@ -137,7 +137,7 @@ impl Fact {
             | Self::BrokerSettings { .. }
             | Self::LeaderEpochEnds(_)
             | Self::Release { .. }
-            | Self::LateAnswer(_)
+            | Self::LateResponse(_)
             | Self::LocalHealth(_) => None,
         }
     }
@@ -182,7 +182,7 @@ pub enum ProbeRequest {
     /// excluded. It covers at least the partitions of the excluded brokers.
     ClusterMetadata {
         excluded: BTreeSet<BrokerId>,
-        /// How many such requests have gone unanswered. Each attempt goes to other brokers.
+        /// How many such requests have had no response. Each attempt goes to other brokers.
         attempt: usize,
     },
     /// Only the reassignments in progress, from one broker that is not excluded.
@@ -200,15 +200,15 @@ pub enum ProbeRequest {
     /// of those that it leads.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
     /// The log end offsets of a follower whose leader is failing, or of that leader itself. The
-    /// answer of a leader is also a [`Fact::Sample`].
+    /// response of a leader is also a [`Fact::Sample`].
     FreshLogEndOffsets {
-        /// The answers repeat this number.
+        /// The responses repeat this number.
         read: u64,
         follower: BrokerId,
         /// The partitions of each request. One is sent after the other.
         requests: Vec<Vec<PartitionId>>,
     },
-    /// Where earlier epochs end in a leader's logs. Without an answer, there is no observation.
+    /// Where earlier epochs end in a leader's logs. Without a response, there is no observation.
     LeaderEpochEnds {
         leader: BrokerId,
         queries: BTreeMap<PartitionId, EpochQuery>,
@@ -229,7 +229,7 @@ pub enum ProbeError {
     Denied,
     /// This node could not log in. The broker itself may work.
     LoginFailed(LoginFailure),
-    /// The connection was accepted, and closed before the first answer. A proxy that cannot reach
+    /// The connection was accepted, and closed before the first response. A proxy that cannot reach
     /// its broker does that, and so does a healthy broker with too many connections.
     ClosedEarly,
     /// The DNS does not know the listener's name, or there is no network route to it.
@@ -240,34 +240,35 @@ pub enum ProbeError {
     Malformed,
     /// The broker belongs to another cluster than the configured one.
     WrongCluster,
-    /// No broker or controller answered in time.
-    NoAnswer,
-    /// The answer is older than the event that it should explain.
+    /// No broker or controller responded in time.
+    #[serde(rename = "no_answer")]
+    NoResponse,
+    /// The response is older than the event that it should explain.
     Stale,
     /// Kafka supports no version of the request that Tanist supports.
     Unsupported,
 }
 
 impl ProbeError {
-    /// Returns whether the broker has answered, and would answer the same if it were asked again at
-    /// once.
+    /// Returns whether the broker has responded, and would give the same response if it were asked
+    /// again at once.
     pub fn is_refusal(self) -> bool {
         matches!(self, Self::Denied | Self::Unsupported)
     }
 }
 
-/// Whether a broker has answered a ping in time.
+/// Whether a broker has responded to a ping in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PingOutcome {
-    Answered {
+    Responded {
         rtt: Duration,
     },
-    /// The broker has answered, but reads no further ping for some time, because of a quota.
+    /// The broker has responded, but reads no further ping for some time, because of a quota.
     Throttled {
         rtt: Duration,
         muted_for: Duration,
     },
-    /// The ping got no answer within `after`. The connection is closed.
+    /// The ping got no response within `after`. The connection is closed.
     TimedOut {
         after: Duration,
     },
@@ -276,7 +277,7 @@ pub enum PingOutcome {
 /// What has happened to a connection to a broker, or to an attempt to open one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionEvent {
-    /// A new connection was opened and got its first answer.
+    /// A new connection was opened and got its first response.
     Opened,
     /// The broker closed the persistent connection (FIN or RST).
     Closed,
@@ -285,11 +286,11 @@ pub enum ConnectionEvent {
     TimedOut,
 }
 
-/// The cluster's metadata, merged from the answers of one or more brokers.
+/// The cluster's metadata, merged from the responses of one or more brokers.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MetadataReading {
     pub metadata: Arc<ClusterMetadata>,
-    /// The brokers that have answered. For each partition, the higher leader epoch counts.
+    /// The brokers that have responded. For each partition, the higher leader epoch counts.
     pub sources: BTreeSet<BrokerId>,
     pub sent_at: Timestamp,
     /// All other partitions are from earlier readings.
@@ -337,7 +338,7 @@ impl ReadScope {
     }
 }
 
-/// An answer to `DescribeQuorum`: the active controller, and how far others follow its log.
+/// A response to `DescribeQuorum`: the active controller, and how far others follow its log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumReading {
     pub sent_at: Timestamp,
@@ -368,7 +369,7 @@ pub struct OffsetsReading {
     pub withheld: BTreeSet<PartitionId>,
 }
 
-/// The answer to one request of [`ProbeRequest::FreshLogEndOffsets`].
+/// The response to one request of [`ProbeRequest::FreshLogEndOffsets`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreshLogEndOffsetsReading {
     pub read: u64,
@@ -382,19 +383,19 @@ pub struct FreshLogEndOffsetsReading {
 pub struct CopiesReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
-    /// With the leader epoch for which each answer holds. A partition is missing if the broker has
-    /// told its log end offset, but not its epochs.
-    pub copies: Arc<BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>>,
+    /// With the leader epoch for which each response holds. A partition is missing if the broker
+    /// has told its log end offset, but not its epochs.
+    pub copies: Arc<BTreeMap<PartitionId, (LeaderEpoch, CopyResponse)>>,
 }
 
 /// What a broker has told about one of these replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CopyAnswer {
+pub enum CopyResponse {
     Described(SurvivingCopy),
     /// Tanist may not read the epochs.
     Denied,
     /// The broker has not told its log end offset.
-    NoAnswer,
+    NoResponse,
 }
 
 /// The log end offset of one replica, as its broker has reported it.
@@ -415,7 +416,7 @@ impl Serialize for LogEndOffset {
     }
 }
 
-/// One broker's answer to `DescribeLogDirs`: its directories and the sizes of its replicas.
+/// One broker's response to `DescribeLogDirs`: its directories and the sizes of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirsReading {
     pub broker: BrokerId,
@@ -494,10 +495,10 @@ pub struct BrokerObservation {
     /// For an unreachable broker: the time since it first became unreachable.
     #[serde(with = "Millis", rename = "unchanged_for_ms")]
     pub unchanged_for: Duration,
-    /// How long ago the last request that got an answer was sent.
+    /// How long ago the last request that got a response was sent.
     #[serde(with = "OptionalMillis", rename = "last_success_sent_ago_ms")]
     pub last_success_sent_ago: Option<Duration>,
-    /// Time since the last answer arrived.
+    /// Time since the last response arrived.
     #[serde(with = "OptionalMillis", rename = "silent_for_ms")]
     pub silent_for: Option<Duration>,
     /// Silence after which this node reports the broker as unreachable, before it is adjusted for
@@ -512,15 +513,15 @@ pub struct BrokerObservation {
     /// How often the broker has recently paused for seconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub long_pauses: u32,
-    /// How long answers usually take at the moment, if clients notice it.
+    /// How long responses usually take at the moment, if clients notice it.
     #[serde(
         with = "OptionalMillis",
         rename = "slow_answers_ms",
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub slow_answers: Option<Duration>,
-    /// Whether answers and their throttle times usually take longer than [`ROUND_TRIP_MAX`].
+    pub slow_responses: Option<Duration>,
+    /// Whether responses and their throttle times usually take longer than [`ROUND_TRIP_MAX`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_too_slow_for_plans: bool,
     /// Whether the broker has been in no ISR since it returned.
@@ -530,13 +531,13 @@ pub struct BrokerObservation {
     /// fences a broker before it stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failed_while_active: bool,
-    /// Whether the broker has closed or refused a connection since its last answer. A process that
-    /// hangs does neither.
+    /// Whether the broker has closed or refused a connection since its last response. A process
+    /// that hangs does neither.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_closed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
-    /// For how long the broker has answered without a failure or a long pause. `None` if it does
+    /// For how long the broker has responded without a failure or a long pause. `None` if it does
     /// not now.
     #[serde(
         with = "OptionalMillis",
@@ -547,30 +548,30 @@ pub struct BrokerObservation {
     pub healthy_for: Option<Duration>,
 }
 
-/// Whether a broker answers, as one node sees it.
+/// Whether a broker responds, as one node sees it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Reachability {
     Reachable,
-    /// No answer for 1.5 times the usual gap. The node is probing again.
+    /// No response for 1.5 times the usual gap. The node is probing again.
     Late,
     /// Two new connections were refused.
     Refused,
     /// The open connection is lost, and new ones end with [`ProbeError::ClosedEarly`]. Unlike a
     /// refusal, this never leads to a failover without a second sign.
     Closed,
-    /// No answer within the timeout.
+    /// No response within the timeout.
     TimedOut,
-    /// The broker answers again, but not yet for long enough to count as healthy.
+    /// The broker responds again, but not yet for long enough to count as healthy.
     Recovering,
     Unknown(ProbeError),
 }
 
 impl Reachability {
-    /// Returns whether the broker answers, even if late or only for a short time yet.
-    pub fn answers(self) -> bool {
+    /// Returns whether the broker responds, even if late or only for a short time yet.
+    pub fn responds(self) -> bool {
         matches!(self, Self::Reachable | Self::Late | Self::Recovering)
     }
 
@@ -619,7 +620,7 @@ pub enum MetadataLagState {
     CaughtUp,
     /// The broker lacks this many records that another broker had earlier.
     Lagging(u64),
-    /// The broker is not in the answer. This counts as lagging.
+    /// The broker is not in the response. This counts as lagging.
     Missing,
 }
 

@@ -76,7 +76,7 @@ impl Outcome {
             StepStatus::NotSent(_) | StepStatus::Refused(_) => true,
             StepStatus::Done { .. }
             | StepStatus::NotConfirmed
-            | StepStatus::Unanswered
+            | StepStatus::NoResponse
             | StepStatus::DryRun => false,
         };
         self.status == OutcomeStatus::NotDone
@@ -184,7 +184,7 @@ impl Outcome {
                         | NotSentReason::EarlierStepFailed
                 )
             }
-            StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => false,
+            StepStatus::NoResponse | StepStatus::NotConfirmed | StepStatus::DryRun => false,
         })
     }
 
@@ -235,9 +235,10 @@ pub enum StepStatus {
     },
     NotSent(NotSentReason),
     Refused(StepRefusal),
-    /// The request got no answer. Tanist reads the state back and never sends the request again.
-    Unanswered,
-    /// Kafka answered, but its metadata does not show the change.
+    /// The request got no response. Tanist reads the state back and never sends the request again.
+    #[serde(rename = "unanswered")]
+    NoResponse,
+    /// Kafka responded, but its metadata does not show the change.
     NotConfirmed,
     DryRun,
 }
@@ -300,7 +301,7 @@ pub enum NotSentReason {
     PreconditionFailed,
     Paused,
     EarlierStepFailed,
-    /// The last check before an unregistration could not tell whether the broker answers.
+    /// The last check before an unregistration could not tell whether the broker responds.
     BrokerMayBeAlive,
     /// The new leaders lacked too many records, or an unknown number.
     Gap,
@@ -325,9 +326,10 @@ pub enum FailoverStage {
     Confirmed,
     Committed,
     Sent(u16),
-    Answered(u16),
+    #[serde(rename = "answered")]
+    Responded(u16),
     /// Two brokers confirm the new leader.
     Verified,
-    /// One broker confirms the new leader, and no second one answered in time.
+    /// One broker confirms the new leader, and no second one responded in time.
     VerifiedByOne,
 }

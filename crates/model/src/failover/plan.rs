@@ -52,7 +52,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the brokers whose findings the plan answers.
+    /// Returns the brokers whose findings the plan handles.
     pub fn failed_brokers(&self) -> impl Iterator<Item = (BrokerId, FindingKind)> {
         let first = if let Origin::Finding { broker, kind } = self.origin {
             Some((broker, kind))
@@ -245,7 +245,8 @@ pub enum StepCondition {
     Immediately,
     /// After the previous step was verified. Used for the batches of a failback.
     AfterPreviousStep,
-    /// [`HEAD_START`] after Kafka has answered the previous step, even if that is not verified yet.
+    /// [`HEAD_START`] after Kafka has responded to the previous step, even if that is not verified
+    /// yet.
     AfterHeadStart,
 }
 
@@ -359,7 +360,7 @@ pub enum ExpectedState {
     ReplicaOrderAndLeader,
     /// The broker leads nothing and shares no ISR with other brokers.
     BrokerOutOfIsrs,
-    /// Kafka's answer is enough.
+    /// Kafka's response is enough.
     Accepted,
 }
 

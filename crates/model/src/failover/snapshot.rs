@@ -59,7 +59,7 @@ pub struct Snapshot {
     /// What in-sync followers lack of their leaders' logs. Those that lack nothing are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub gaps: PerReplica<Gap>,
-    /// Partitions whose gaps are not known, because their leader does not answer, and may have got
+    /// Partitions whose gaps are not known, because their leader does not respond, and may have got
     /// many records since its last reading.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
     pub unknown_gaps: PartitionSet,
@@ -88,8 +88,8 @@ pub struct Snapshot {
     /// The releases of brokers on which the project has not tested fast failovers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub untested_releases: BTreeSet<KafkaRelease>,
-    /// Brokers that Kafka has unfenced some seconds ago, and that have not answered since. They may
-    /// not have opened their client ports yet.
+    /// Brokers that Kafka has unfenced some seconds ago, and that have not responded since. They
+    /// may not have opened their client ports yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub just_unfenced: BTreeSet<BrokerId>,
     /// Topics with throttled replicas, unless the limits are far above the traffic.
@@ -118,8 +118,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Returns whether the brokers that answer belong to another Kafka cluster. Their answers say
-    /// nothing about the brokers of this snapshot.
+    /// Returns whether the brokers that respond belong to another Kafka cluster. Their responses
+    /// say nothing about the brokers of this snapshot.
     pub fn reaches_other_cluster(&self) -> bool {
         let other = MissingData::Probe(ProbeKind::Metadata, ProbeError::WrongCluster);
         self.missing.contains(&other)
@@ -175,12 +175,12 @@ impl Snapshot {
         self.constraints.brokers.get(&broker)?.outage.as_ref()
     }
 
-    /// Returns whether Kafka has left a fast failover unanswered: one for this broker, or one for
-    /// another broker that is still open.
-    pub fn has_unanswered_failover(&self, broker: BrokerId) -> bool {
+    /// Returns whether Kafka has left a fast failover without a response: one for this broker, or
+    /// one for another broker that is still open.
+    pub fn has_failover_without_response(&self, broker: BrokerId) -> bool {
         self.constraints.brokers.iter().any(|(id, record)| {
             let outage = record.outage.as_ref();
-            outage.is_some_and(|outage| outage.has_unanswered_failover)
+            outage.is_some_and(|outage| outage.has_failover_without_response)
                 && (*id == broker || !record.open_requests.is_empty())
         })
     }

@@ -68,7 +68,8 @@ pub enum LoginFailure {
     /// The broker could not prove that it knows the password.
     BrokerNotAuthentic,
     /// The broker did not follow the protocol of the login.
-    InvalidAnswer,
+    #[serde(rename = "invalid_answer")]
+    InvalidResponse,
 }
 
 impl LoginFailure {
@@ -89,7 +90,7 @@ impl LoginFailure {
             Self::CredentialsRefused => "login refused",
             Self::NoToken => "no token",
             Self::BrokerNotAuthentic => "broker not authentic",
-            Self::InvalidAnswer => "invalid answer to login",
+            Self::InvalidResponse => "invalid response to login",
         }
     }
 }
@@ -116,7 +117,7 @@ pub struct LoginProblems {
     pub has_expired_certificate: bool,
     /// Kafka would refuse changes that this node may have to make.
     pub lacks_rights: bool,
-    /// A broker answers, but the node cannot reach the addresses in `advertised.listeners`.
+    /// A broker responds, but the node cannot reach the addresses in `advertised.listeners`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wrong_address: Option<String>,
     /// What is wrong with the files in `node.tls`, as they are on the disk now.

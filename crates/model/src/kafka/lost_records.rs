@@ -28,11 +28,11 @@ pub fn brokers_with_lost_records(lost: &BTreeMap<PartitionId, LostRecords>) -> B
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochQuery {
     pub earlier: LeaderEpoch,
-    /// The broker answers only if it leads in this epoch, or with `None` in any.
+    /// The broker responds only if it leads in this epoch, or with `None` in any.
     pub current: Option<LeaderEpoch>,
 }
 
-/// A leader's answer to an [`EpochQuery`].
+/// A leader's response to an [`EpochQuery`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderEpochEnd {
     /// The newest epoch in the log up to the requested one, or the requested one if there is none.
@@ -41,7 +41,7 @@ pub struct LeaderEpochEnd {
     pub end: Offset,
 }
 
-/// The queries that one leader has received, and its answers.
+/// The queries that one leader has received, and its responses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochEndsReading {
     pub queries: BTreeMap<PartitionId, EpochQuery>,

@@ -15,7 +15,7 @@ use crate::basics::ids::BrokerId;
 /// need their values, whatever Tanist recommends.
 pub const FORWARDING: [&str; 2] = [CONTROLLER_REQUEST, CONNECTION_SETUP];
 
-/// How long a broker waits for an answer of the controller.
+/// How long a broker waits for a response from the controller.
 pub const CONTROLLER_REQUEST: &str = "controller.socket.timeout.ms";
 
 /// How long brokers and clients wait for a new connection.
@@ -90,7 +90,7 @@ impl BrokerTimeout {
     }
 }
 
-/// How long librdkafka waits for an answer by default (`socket.timeout.ms`). The Java client waits
+/// How long librdkafka waits for a response by default (`socket.timeout.ms`). The Java client waits
 /// half as long.
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 

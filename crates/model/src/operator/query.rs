@@ -122,7 +122,7 @@ pub enum PartitionPage {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionProblem {
-    /// It has no leader that answers, so clients can neither read nor write it.
+    /// It has no leader that responds, so clients can neither read nor write it.
     Offline,
     /// Writes with acks=all fail or time out, because too few replicas work.
     UnderMinIsr,

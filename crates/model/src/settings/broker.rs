@@ -57,7 +57,7 @@ pub const BROKER_SETTINGS: [BrokerSetting; 9] = [
     ),
     threads(
         "num.network.threads",
-        "how many threads of each listener receive requests and send answers",
+        "how many threads of each listener receive requests and send responses",
     ),
     threads(
         "num.replica.fetchers",

@@ -67,7 +67,7 @@ pub const TANIST_SETTINGS: [TanistSetting; 7] = [
     setting(
         "detect.healthy_after",
         BolderValue::Lower,
-        "how long a broker must answer after an outage before it counts as healthy",
+        "how long a broker must respond after an outage before it counts as healthy",
     ),
     setting(
         HOUSE_RULES,

@@ -17,7 +17,7 @@ use tanist_model::operator::question::NamedPartition;
 use tanist_observe::partition_health::FreshFailures;
 
 /// A broker that needs this long for a ping slows its consumers down.
-const SLOW_ANSWER: Duration = Duration::from_millis(250);
+const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 
 /// The rates of a group still show a slow broker for this long after it has recovered.
 const SLOWNESS_KEPT_FOR: Duration = Duration::from_mins(3);
@@ -28,12 +28,13 @@ const HOT_FACTOR: u64 = 3;
 const TOO_EARLY: LagCause = LagCause::Unknown(MissingEvidence::TooEarly);
 const KAFKA_UNCLEAR: LagCause = LagCause::Unknown(MissingEvidence::KafkaUnclear);
 
-/// How quickly the brokers answer pings.
+/// How quickly the brokers respond to pings.
 #[derive(Debug, Default)]
 pub(super) struct Pings {
     /// The counts at the last reading.
     counts: BTreeMap<BrokerId, DurationCounts>,
-    /// The mean response time between the last two readings. Brokers without an answer are missing.
+    /// The mean response time between the last two readings. Brokers without a response are
+    /// missing.
     means: BTreeMap<BrokerId, Duration>,
     /// When each broker was last slow, unless that is long ago.
     slow_at: BTreeMap<BrokerId, Timestamp>,
@@ -65,7 +66,10 @@ impl Pings {
             Some((*broker, all.mean_since(previous.get(broker))?))
         };
         self.means = counts.iter().filter_map(mean).collect();
-        let slow = self.means.iter().filter(|(_, time)| **time >= SLOW_ANSWER);
+        let slow = self
+            .means
+            .iter()
+            .filter(|(_, time)| **time >= SLOW_RESPONSE);
         self.slow_at.extend(slow.map(|(broker, _)| (*broker, now)));
         self.slow_at
             .retain(|_, at| now.since(*at) < SLOWNESS_KEPT_FOR);
@@ -182,7 +186,7 @@ impl Group {
                 .positions
                 .get(id)
                 .and_then(|position| position.progress.rates),
-            kafka_answers_in: None,
+            kafka_responds_in: None,
         })
     }
 
@@ -214,11 +218,11 @@ impl Group {
         now: Timestamp,
     ) -> Option<Diagnosis> {
         let (id, worst) = self.worst_partition(now)?;
-        let answer_time = |broker: BrokerId| Some((*kafka.pings.means.get(&broker)?, broker));
+        let response_time = |broker: BrokerId| Some((*kafka.pings.means.get(&broker)?, broker));
         let slowest = kafka
             .leader(id)
-            .and_then(answer_time)
-            .zip(answer_time(self.coordinator));
+            .and_then(response_time)
+            .zip(response_time(self.coordinator));
         let slowest = slowest.map(|(leader, coordinator)| leader.max(coordinator));
         let was_slow = |broker: BrokerId| kafka.pings.slow_at.contains_key(&broker);
         let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
@@ -250,7 +254,7 @@ impl Group {
                 self.cause_in_clients(id, worst, now)
             }
             (CoordinatorState::Works, Some((time, broker)))
-                if time >= SLOW_ANSWER && self.lags_only_on(broker, kafka) =>
+                if time >= SLOW_RESPONSE && self.lags_only_on(broker, kafka) =>
             {
                 LagCause::SlowBroker(broker)
             }
@@ -258,7 +262,7 @@ impl Group {
         };
 
         Some(Diagnosis {
-            kafka_answers_in: slowest.map(|(time, _)| time),
+            kafka_responds_in: slowest.map(|(time, _)| time),
             ..self.diagnosis(cause, id, worst.owner, kafka)?
         })
     }
@@ -346,7 +350,7 @@ impl Group {
             kafka
                 .leader(id)
                 .and_then(|leader| kafka.pings.means.get(&leader))
-                .is_some_and(|time| *time < SLOW_ANSWER)
+                .is_some_and(|time| *time < SLOW_RESPONSE)
         };
         let mut behind = self
             .subscribed()

@@ -204,7 +204,7 @@ impl Position {
         self.progress.rates = None;
     }
 
-    /// Notes a commit. `log` is `None` if the leader did not answer.
+    /// Notes a commit. `log` is `None` if the leader did not respond.
     pub(super) fn note(
         &mut self,
         commit: Commit,

@@ -188,11 +188,11 @@ impl World {
         let mut questions = self.monitor.note_logs(&reading, &self.context);
         while !questions.is_empty() {
             self.questions += questions.len();
-            let answers = questions
+            let responses = questions
                 .iter()
                 .map(|(id, wall_ms)| (*id, self.first_record(id, *wall_ms)))
                 .collect();
-            questions = self.monitor.note_past(&answers);
+            questions = self.monitor.note_past(&responses);
         }
 
         self.monitor
@@ -375,21 +375,21 @@ fn planted_causes_are_named_and_no_others() {
     }
 
     expect![[r#"
-        consumers stop: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:05:10 UTC. Start its consumers.
-        member hangs: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC. Read the consumer's log.
-        record fails: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 commits for other partitions, but not for t1-3 since 14:05:10 UTC. Check whether the consumer has paused the partition, or fails on a record.
-        member is slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the other members keep up, but member app-2 at 10.0.0.2 reads 20 records/s from t1-3, and the producers write 100 records/s. Check this consumer's host, its log and its quota.
-        database is slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the group reads 20 records/s from t1-3, and the producers write 100 records/s. Check what the consumers wait for and their quota, or add consumers.
-        traffic rises: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the producers write 600 records/s to t1-3 instead of 100 records/s, and member app-2 at 10.0.0.2 reads 152 records/s. If this lasts, add consumers.
-        one key is hot: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; t1-1 receives far more than the other partitions: 900 records/s, of which member app-1 at 10.0.0.1 reads 152 records/s. Check the keys that the producers use.
-        rebalances: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; the group keeps rebalancing. Check whether its consumers restart, or need longer than max.poll.interval.ms.
-        offsets are reset: billing is 3 min behind since 14:05:10 UTC. Kafka answers in 3.0 ms; the group's offsets were reset. At 14:05:10 UTC, its offsets went back, to read 112800 records of t1 again.
-        transaction hangs: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group waits for a producer's open transaction in t1-0. Kafka's tool kafka-transactions.sh finds the producer.
-        leader dies: Tanist cannot tell how far billing is behind. b2 leads t1-3 and does not answer. See `tanist status`.
-        coordinator dies: Tanist cannot tell how far billing is behind. Its coordinator b1 does not answer. See `tanist status`.
+        consumers stop: billing is 4 min behind since 14:06:00 UTC. Kafka responds in 3.0 ms; the group has had no members since 14:05:10 UTC. Start its consumers.
+        member hangs: billing is 4 min behind since 14:06:00 UTC. Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC. Read the consumer's log.
+        record fails: billing is 4 min behind since 14:06:00 UTC. Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 commits for other partitions, but not for t1-3 since 14:05:10 UTC. Check whether the consumer has paused the partition, or fails on a record.
+        member is slow: billing is 3 min behind since 14:06:20 UTC. Kafka responds in 3.0 ms; the other members keep up, but member app-2 at 10.0.0.2 reads 20 records/s from t1-3, and the producers write 100 records/s. Check this consumer's host, its log and its quota.
+        database is slow: billing is 3 min behind since 14:06:20 UTC. Kafka responds in 3.0 ms; the group reads 20 records/s from t1-3, and the producers write 100 records/s. Check what the consumers wait for and their quota, or add consumers.
+        traffic rises: billing is 3 min behind since 14:06:20 UTC. Kafka responds in 3.0 ms; the producers write 600 records/s to t1-3 instead of 100 records/s, and member app-2 at 10.0.0.2 reads 152 records/s. If this lasts, add consumers.
+        one key is hot: billing is 3 min behind since 14:06:10 UTC. Kafka responds in 3.0 ms; t1-1 receives far more than the other partitions: 900 records/s, of which member app-1 at 10.0.0.1 reads 152 records/s. Check the keys that the producers use.
+        rebalances: billing is 4 min behind since 14:06:00 UTC. Kafka responds in 3.0 ms; the group keeps rebalancing. Check whether its consumers restart, or need longer than max.poll.interval.ms.
+        offsets are reset: billing is 3 min behind since 14:05:10 UTC. Kafka responds in 3.0 ms; the group's offsets were reset. At 14:05:10 UTC, its offsets went back, to read 112800 records of t1 again.
+        transaction hangs: billing is 3 min behind since 14:06:10 UTC. Kafka responds in 3.0 ms; the group waits for a producer's open transaction in t1-0. Kafka's tool kafka-transactions.sh finds the producer.
+        leader dies: Tanist cannot tell how far billing is behind. b2 leads t1-3 and does not respond. See `tanist status`.
+        coordinator dies: Tanist cannot tell how far billing is behind. Its coordinator b1 does not respond. See `tanist status`.
         commits fail: billing is 4 min behind since 14:06:00 UTC. Kafka refuses its commits, because __consumer_offsets lacks in-sync replicas. See `tanist status`.
-        broker is slow: billing is 3 min behind since 14:06:20 UTC. b2 answers in 800 ms; only the partitions of this broker are behind. Check the broker's CPU, disks and network.
-        all brokers seem slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 800 ms; the cause is not known, because Tanist cannot rule out Kafka or the network.
+        broker is slow: billing is 3 min behind since 14:06:20 UTC. b2 responds in 800 ms; only the partitions of this broker are behind. Check the broker's CPU, disks and network.
+        all brokers seem slow: billing is 3 min behind since 14:06:20 UTC. Kafka responds in 800 ms; the cause is not known, because Tanist cannot rule out Kafka or the network.
         only Tanist is cut off: Tanist cannot tell how far billing is behind. The lag is not known, because Tanist cannot rule out Kafka or the network.
     "#]].assert_eq(&told);
 }
@@ -583,7 +583,7 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     let after = world.watch(1).pop().unwrap();
     expect![[r#"
         The only consumer group does not keep up.
-          billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not
+          billing is 4 min behind since 14:06:00 UTC. Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 has not
             committed since 14:05:10 UTC. Read the consumer's log. Details: tanist groups billing
         Kafka hides 2 groups from Tanist. `tanist doctor --acls` shows how to grant the right Describe on them.
 
@@ -591,7 +591,7 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
         billing  2        t1      4 min  48200    14:06:00 UTC  slower than producers
 
         billing is 4 min behind since 14:06:00 UTC.
-        Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC.
+        Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC.
         Read the consumer's log.
 
         MEMBER  HOST      PARTITIONS  LAG    RECORDS  BEHIND SINCE  PACE
@@ -726,17 +726,17 @@ fn few_records_count_unless_they_may_be_transactions() {
 
     expect![[r#"
         consumers end: InTrouble, 12 min, 8, ["groups-stopped"]
-          billing is 12 min behind since 14:04:02 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:02:12 UTC. Start its consumers.
+          billing is 12 min behind since 14:04:02 UTC. Kafka responds in 3.0 ms; the group has had no members since 14:02:12 UTC. Start its consumers.
         member hangs after it has read to the end: InTrouble, 12 min, 4, ["groups-stopped"]
-          billing is 12 min behind since 14:04:02 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
+          billing is 12 min behind since 14:04:02 UTC. Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
         one offset, and the cluster has no transactions: InTrouble, 12 min, 4, ["groups-stopped"]
-          billing is 12 min behind since 14:02:01 UTC. Kafka answers in 3.0 ms; the group has no members. Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members.
+          billing is 12 min behind since 14:02:01 UTC. Kafka responds in 3.0 ms; the group has no members. Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members.
         one offset that may be a marker: NotKnown, unknown, at least 4, []
           Tanist cannot tell how far billing is behind. The lag is not known, because the offsets that remain in t1-0 can be records, or markers and aborted records of transactions.
         offsets that may be an aborted transaction: NotKnown, unknown, at least 20004, []
           Tanist cannot tell how far billing is behind. The lag is not known, because the offsets that remain in t1-0 can be records, or markers and aborted records of transactions.
         records keep coming: InTrouble, 15 min, 16, ["groups-stopped"]
-          billing is 15 min behind since 14:03:14 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
+          billing is 15 min behind since 14:03:14 UTC. Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
     "#]].assert_eq(&outcomes(&cases, 12));
 }
 
@@ -805,7 +805,7 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
 
     expect![[r#"
         its only reader ends: InTrouble, 12 min, 144000, ["groups-stopped"]
-          billing is 12 min behind since 14:03:00 UTC. Kafka answers in 3.0 ms; no member has read t2 since 14:02:10 UTC. Start the consumer of this topic, which has 144000 records to read. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
+          billing is 12 min behind since 14:03:00 UTC. Kafka responds in 3.0 ms; no member has read t2 since 14:02:10 UTC. Start the consumer of this topic, which has 144000 records to read. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
         that reader has never committed: NotKnown, unknown, unknown, []
           Tanist cannot tell how far billing is behind. The group has never committed for t2-2, which has records. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
         all members are replaced: NotKnown, unknown, at least 144000, []
@@ -839,7 +839,7 @@ fn no_topic_keeps_up_while_the_coordinator_is_down() {
             Style::plain(200),
         );
         assert!(
-            answer.contains("coordinator b1 does not answer") && answer.contains("unknown"),
+            answer.contains("coordinator b1 does not respond") && answer.contains("unknown"),
             "{answer}"
         );
     }

@@ -591,7 +591,7 @@ impl Readings {
 /// If all waits share exactly one follower, and no other one is behind, names only that one.
 ///
 /// A follower that stops has usually asked for the next record already, and gets it. Its producer
-/// sends nothing more before the answer, so all replicas have the same records. If the followers
+/// sends nothing more before the response, so all replicas have the same records. If the followers
 /// were blamed together, each of their leaders would look cut off.
 fn keep_common_follower(waiting: &mut [WaitingPartition<'_>]) {
     let Some(first) = waiting.first() else { return };

@@ -33,7 +33,7 @@ pub struct DailyTraffic {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Period {
-    /// Without the time in which no broker answered.
+    /// Without the time in which no broker responded.
     measured: Duration,
     /// Only partitions that have grown.
     bytes: BTreeMap<PartitionId, u64>,

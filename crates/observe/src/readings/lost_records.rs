@@ -125,8 +125,8 @@ impl Acknowledged {
         now: Timestamp,
     ) -> Vec<(PartitionId, LostRecords)> {
         let mut lost = Vec::new();
-        for (id, answer) in &reading.ends {
-            // A late answer can be about an earlier election.
+        for (id, response) in &reading.ends {
+            // A late response can be about an earlier election.
             if reading.queries.get(id).copied() != self.open_query(id) {
                 continue;
             }
@@ -137,11 +137,14 @@ impl Acknowledged {
                 continue;
             };
 
-            new.epoch_ends = vec![*answer];
-            match old.loss_from(old.common_end(*answer), new.leader, now) {
+            new.epoch_ends = vec![*response];
+            match old.loss_from(old.common_end(*response), new.leader, now) {
                 Some(loss) => lost.push((*id, loss)),
                 None => {
-                    let earlier = old.epoch_ends.iter().filter(|own| own.epoch < answer.epoch);
+                    let earlier = old
+                        .epoch_ends
+                        .iter()
+                        .filter(|own| own.epoch < response.epoch);
                     new.epoch_ends.extend(earlier.take(EPOCH_ENDS_MAX - 1));
                 }
             }
@@ -156,12 +159,12 @@ impl AcknowledgedLog {
     ///
     /// If the new leader has missed whole epochs, it can have other records at their offsets. The
     /// logs then differ from where its last epoch ends in this log (KIP-279).
-    fn common_end(&self, answer: LeaderEpochEnd) -> Offset {
+    fn common_end(&self, response: LeaderEpochEnd) -> Offset {
         self.epoch_ends
             .iter()
-            .filter(|own| own.epoch >= answer.epoch)
+            .filter(|own| own.epoch >= response.epoch)
             .map(|own| own.end)
-            .fold(answer.end, Ord::min)
+            .fold(response.end, Ord::min)
     }
 
     /// Returns the loss if the records from this offset on are gone. `None` if none of them is
@@ -228,7 +231,7 @@ mod tests {
         readings.epoch_probe_after(&reading)
     }
 
-    fn answer(readings: &mut Readings, probe: Option<ProbeRequest>, epoch: i32, end: u64) {
+    fn respond(readings: &mut Readings, probe: Option<ProbeRequest>, epoch: i32, end: u64) {
         let Some(ProbeRequest::LeaderEpochEnds { queries, .. }) = probe else {
             panic!("the leader was not asked");
         };
@@ -260,7 +263,7 @@ mod tests {
     fn new_records_do_not_hide_a_loss() {
         let mut readings = before_election();
         let probe = read(&mut readings, 2, 2, 9000, 9000);
-        answer(&mut readings, probe, 0, 1000);
+        respond(&mut readings, probe, 0, 1000);
 
         assert_eq!(read(&mut readings, 2, 2, 9500, 9500), None);
         assert_eq!(lost(&readings), 500);
@@ -272,7 +275,7 @@ mod tests {
         let probe = read(&mut readings, 1, 2, 100, 100);
         assert_eq!(lost(&readings), 1400);
 
-        answer(&mut readings, probe, 0, 0);
+        respond(&mut readings, probe, 0, 0);
         assert_eq!(lost(&readings), 1500);
     }
 
@@ -280,13 +283,13 @@ mod tests {
     fn longer_log_that_has_diverged_is_a_loss() {
         let mut readings = before_election();
         let probe = read(&mut readings, 2, 1, 5500, 5500);
-        answer(&mut readings, probe, 0, 1500);
+        respond(&mut readings, probe, 0, 1500);
         let probe = read(&mut readings, 3, 2, 5500, 5500);
-        answer(&mut readings, probe, 1, 5500);
+        respond(&mut readings, probe, 1, 5500);
         assert_eq!(lost(&readings), 0);
 
         let probe = read(&mut readings, 1, 4, 9000, 9000);
-        answer(&mut readings, probe, 0, 9000);
+        respond(&mut readings, probe, 0, 9000);
         assert_eq!(lost(&readings), 4000);
     }
 
@@ -296,12 +299,12 @@ mod tests {
 
         // The high watermark of a new leader lags at first.
         let probe = read(&mut readings, 2, 1, 1500, 1400);
-        answer(&mut readings, probe, 0, 1500);
+        respond(&mut readings, probe, 0, 1500);
         read(&mut readings, 2, 1, 1500, 1500);
 
         // Epoch 1 has no records, so b3 does not know it.
         let probe = read(&mut readings, 3, 2, 1700, 1700);
-        answer(&mut readings, probe, 0, 1500);
+        respond(&mut readings, probe, 0, 1500);
         assert_eq!(lost(&readings), 0);
     }
 
@@ -310,19 +313,19 @@ mod tests {
         let mut readings = before_election();
         read(&mut readings, 1, 0, 1600, 1700);
         let probe = read(&mut readings, 1, 1, 1800, 1800);
-        answer(&mut readings, probe, 0, 1650);
+        respond(&mut readings, probe, 0, 1650);
         assert_eq!(lost(&readings), 0);
     }
 
     #[test]
-    fn query_is_repeated_and_its_late_answer_is_ignored() {
+    fn query_is_repeated_and_its_late_response_is_ignored() {
         let mut readings = before_election();
         let first = read(&mut readings, 2, 1, 2000, 2000);
         let second = read(&mut readings, 2, 1, 3000, 3000);
-        answer(&mut readings, second, 0, 1500);
+        respond(&mut readings, second, 0, 1500);
 
         read(&mut readings, 3, 2, 3000, 3000);
-        answer(&mut readings, first, 0, 1500);
+        respond(&mut readings, first, 0, 1500);
         assert_eq!(lost(&readings), 0);
     }
 }

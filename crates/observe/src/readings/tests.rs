@@ -36,7 +36,7 @@ fn older_leader_epoch_does_not_undo_an_election() {
 }
 
 #[test]
-fn metadata_answer_older_than_the_last_one_is_ignored() {
+fn metadata_response_older_than_the_last_one_is_ignored() {
     let mut readings = Readings::default();
     readings.note_metadata(&metadata_reading(PLAIN, at(2)));
     let fewer = PLAIN.replace("p0..p5", "p0..p1");
@@ -53,7 +53,7 @@ fn metadata_answer_older_than_the_last_one_is_ignored() {
 }
 
 #[test]
-fn answer_for_some_partitions_keeps_the_other_log_end_offsets() {
+fn response_for_some_partitions_keeps_the_other_log_end_offsets() {
     let reading = |sent_at, number, offset| {
         offsets_reading(
             2,

@@ -1,5 +1,5 @@
 //! Tells from the logs of its followers whether the last reading of a leader still counts, after
-//! that leader has stopped answering.
+//! that leader has stopped responding.
 
 use super::Readings;
 use tanist_failover::timing::{COPIED_WITHIN, FENCED_WITHIN};
@@ -8,13 +8,13 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::gap::{Gap, partition_limit};
 
 impl Readings {
-    /// Returns whether clients have written to a leader after its last answer to this node. That
+    /// Returns whether clients have written to a leader after its last response to this node. That
     /// stays true when the followers stop growing, because they may only have lost the leader too.
-    pub(crate) fn has_unread_writes(&self, leader: BrokerId, answered_at: Timestamp) -> bool {
+    pub(crate) fn has_unread_writes(&self, leader: BrokerId, responded_at: Timestamp) -> bool {
         let Some(metadata) = self.metadata() else {
             return false;
         };
-        let after = answered_at.plus(COPIED_WITHIN);
+        let after = responded_at.plus(COPIED_WITHIN);
 
         let replicas = self
             .log_end_offsets
@@ -52,7 +52,7 @@ impl Readings {
         leader: BrokerId,
         follower: BrokerId,
         gap: Gap,
-        answered_at: Timestamp,
+        responded_at: Timestamp,
     ) -> u64 {
         if !gap.lags_beyond_limit() {
             return 0;
@@ -61,7 +61,7 @@ impl Readings {
         let end_of = |broker| self.log_end_offset(id, broker).map(|(end, _)| end.offset);
         let lacking = match (
             end_of(follower),
-            self.likely_log_end_offset(id, leader, answered_at),
+            self.likely_log_end_offset(id, leader, responded_at),
         ) {
             // The reading has only met a batch on its way to the followers.
             (Some(copied), _) if Some(copied) == end_of(leader) => 0,
@@ -94,7 +94,7 @@ mod tests {
     use tanist_model::basics::ids::LeaderEpoch;
     use tanist_model::failover::observation::LogEndOffset;
 
-    /// b1 gets 1,000 records a second, and answers last at 10 s with a log end offset of 10,000.
+    /// b1 gets 1,000 records a second, and responds last at 10 s with a log end offset of 10,000.
     /// `follower` has the readings of b2, each as a second and a log end offset.
     fn has_unread_writes(follower: &[(u64, u64)]) -> bool {
         let at = |seconds| Timestamp::default().plus(std::time::Duration::from_secs(seconds));

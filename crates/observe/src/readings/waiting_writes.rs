@@ -17,7 +17,7 @@ use tanist_model::failover::gap::{Gap, partition_limit};
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
-/// Log end offsets are read every 5 s. A broker whose disk hangs does not answer.
+/// Log end offsets are read every 5 s. A broker whose disk hangs does not respond.
 const LOG_END_OFFSETS_READ_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
 /// The requests of one sample leave within this time, in any order.
@@ -87,7 +87,7 @@ struct WaitingWrite {
     exceeds_limit_since: Timestamp,
     /// When a reading last showed a longer log.
     grew_at: Timestamp,
-    /// When the request was sent whose answer was the first with this high watermark.
+    /// When the request was sent whose response was the first with this high watermark.
     since: Timestamp,
     confirmed_at: Timestamp,
     /// Those of the last reading, and the first reading that had them too.
@@ -224,7 +224,7 @@ impl WaitingWrites {
     }
 
     /// Stands in for a high watermark that a new leader does not tell. It is below the log end
-    /// offset, and counts as unchanged, because no producer gets an answer meanwhile.
+    /// offset, and counts as unchanged, because no producer gets a response meanwhile.
     fn withheld_high_watermark(
         &self,
         id: &PartitionId,
@@ -290,7 +290,7 @@ impl WaitingWrites {
         let records = write.records_lacked_at(end);
         let lag = write.lags.get(&follower);
 
-        // A follower that never answers in time must not pass for one that keeps up.
+        // A follower that never responds in time must not pass for one that keeps up.
         let measured_at = lag.map_or(write.exceeds_limit_since, |lag| lag.leader_read_at);
         let is_overdue = write.confirmed_at.since(measured_at) > LOG_END_OFFSETS_READ_WITHIN;
         let gap = Gap {

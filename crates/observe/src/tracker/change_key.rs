@@ -85,7 +85,7 @@ impl AffectedBrokers {
             | Fact::BrokerSettings { .. }
             | Fact::LeaderEpochEnds(_)
             | Fact::Release { .. }
-            | Fact::LateAnswer(_) => Self::NoBroker,
+            | Fact::LateResponse(_) => Self::NoBroker,
             Fact::Ping { .. }
             | Fact::Connection { .. }
             | Fact::ClusterMetadata(_)

@@ -1,6 +1,6 @@
-//! The reachability of one broker through one listener, from its answers, refusals and silence.
+//! The reachability of one broker through one listener, from its responses, refusals and silence.
 //!
-//! An unreachable broker must answer first, and then for some time, before it is healthy again.
+//! An unreachable broker must respond first, and then for some time, before it is healthy again.
 
 use std::time::Duration;
 
@@ -18,13 +18,13 @@ use tanist_model::failover::observation::{
 /// during a restart.
 const REFUSALS_MAX: u32 = 2;
 
-/// The usual gap and the usual response time are moving averages over about this many answers.
+/// The usual gap and the usual response time are moving averages over about this many responses.
 const AVERAGE_COUNT: u32 = 8;
 
-/// Kafka answers a ping within a few milliseconds, and from another continent within 300 ms. Longer
-/// response times are reported in multiples of this, so that an alert does not change with each
-/// answer.
-const SLOW_ANSWER_UNIT: Duration = Duration::from_millis(500);
+/// Kafka responds to a ping within a few milliseconds, and from another continent within 300 ms.
+/// Longer response times are reported in multiples of this, so that an alert does not change with
+/// each response.
+const SLOW_RESPONSE_UNIT: Duration = Duration::from_millis(500);
 
 /// The timeout after the broker has closed a connection. A broker that only pauses keeps its
 /// connections open.
@@ -45,32 +45,32 @@ pub(super) struct BrokerConnection {
     reachability: Reachability,
     /// When the reachability changed. For an unreachable broker: when it first became unreachable.
     since: Timestamp,
-    /// When the broker last became reachable, other than after a late answer.
+    /// When the broker last became reachable, other than after a late response.
     recovered_at: Timestamp,
-    /// Silence counts from here: the last answer, the end of its throttle, or the last time that a
-    /// probe failed for a known reason.
+    /// Silence counts from here: the last response, the end of its throttle, or the last time that
+    /// a probe failed for a known reason.
     silent_since: Timestamp,
-    answered_at: Option<Timestamp>,
-    answer_sent_at: Option<Timestamp>,
-    /// For how long a quota has delayed the ping after the last answer.
+    responded_at: Option<Timestamp>,
+    last_success_sent_at: Option<Timestamp>,
+    /// For how long a quota has delayed the ping after the last response.
     muted_for: Duration,
-    /// From here on, the broker has answered without a gap of [`LONG_PAUSE_MIN`].
+    /// From here on, the broker has responded without a gap of [`LONG_PAUSE_MIN`].
     steady_since: Timestamp,
     usual_gap: Duration,
     usual_response_time: Duration,
     refusals: u32,
-    /// Whether the connection was closed since the last answer. Such a gap does not count as a
+    /// Whether the connection was closed since the last response. Such a gap does not count as a
     /// pause.
     was_closed: bool,
-    /// When the broker began to answer again after it was unreachable.
-    answering_since: Option<Timestamp>,
-    /// Whether the broker must answer for some time before it is healthy.
+    /// When the broker began to respond again after it was unreachable.
+    responding_since: Option<Timestamp>,
+    /// Whether the broker must respond for some time before it is healthy.
     must_recover: bool,
     /// Whether the broker has been in no ISR since it returned.
     is_catching_up: bool,
     /// See [`BrokerObservation::failed_while_active`].
     failed_while_active: bool,
-    /// The longest silence after which the broker answered on the same connection, and when it
+    /// The longest silence after which the broker responded on the same connection, and when it
     /// ended.
     longest_pause: (Duration, Timestamp),
     /// When the recent long pauses ended.
@@ -86,15 +86,15 @@ impl BrokerConnection {
             since: now,
             recovered_at: now,
             silent_since: now,
-            answered_at: None,
-            answer_sent_at: None,
+            responded_at: None,
+            last_success_sent_at: None,
             muted_for: Duration::ZERO,
             steady_since: now,
             usual_gap: PING_INTERVAL,
             usual_response_time: Duration::ZERO,
             refusals: 0,
             was_closed: false,
-            answering_since: None,
+            responding_since: None,
             must_recover: false,
             is_catching_up: false,
             failed_while_active: false,
@@ -112,8 +112,8 @@ impl BrokerConnection {
         self.usual_response_time
     }
 
-    pub(super) fn has_ever_answered(&self) -> bool {
-        self.answered_at.is_some()
+    pub(super) fn has_ever_responded(&self) -> bool {
+        self.responded_at.is_some()
     }
 
     /// Returns whether the last irregularity was a long pause, and not a failure.
@@ -121,18 +121,18 @@ impl BrokerConnection {
         self.steady_since > self.recovered_at
     }
 
-    /// Returns since when the broker has answered without a long pause. `None` if it does not
-    /// answer now.
+    /// Returns since when the broker has responded without a long pause. `None` if it does not
+    /// respond now.
     pub(super) fn steady_since(&self, now: Timestamp) -> Option<Timestamp> {
-        let answers = self
-            .answered_at
+        let responds = self
+            .responded_at
             .is_some_and(|at| now.since(at.plus(self.muted_for)) < LONG_PAUSE_MIN / 2);
         let is_reachable = matches!(
             self.reachability,
             Reachability::Reachable | Reachability::Late
         );
 
-        (answers && is_reachable).then_some(self.steady_since)
+        (responds && is_reachable).then_some(self.steady_since)
     }
 
     /// Returns what this node reports about the broker, together with the results of the other
@@ -150,14 +150,14 @@ impl BrokerConnection {
             listener,
             reachability: self.reachability,
             unchanged_for: ago(self.since),
-            last_success_sent_ago: self.answer_sent_at.map(ago),
-            silent_for: self.answered_at.map(ago),
+            last_success_sent_ago: self.last_success_sent_at.map(ago),
+            silent_for: self.responded_at.map(ago),
             timeout: self.timeout(now, policy),
             metadata_lag,
             client_traffic,
             new_connection_error: self.new_connection_error(),
             long_pauses: self.long_pauses(now),
-            slow_answers: self.slow_answers(now),
+            slow_responses: self.slow_responses(now),
             is_too_slow_for_plans: self.usual_response_time + self.muted_for > ROUND_TRIP_MAX,
             is_catching_up: self.is_catching_up,
             failed_while_active: self.failed_while_active,
@@ -198,27 +198,27 @@ impl BrokerConnection {
         u32::try_from(recent.count()).unwrap_or(u32::MAX)
     }
 
-    /// Returns how long the last answer took. Zero if there was none.
+    /// Returns how long the last response took. Zero if there was none.
     fn last_response_time(&self) -> Duration {
-        match (self.answer_sent_at, self.answered_at) {
-            (Some(sent_at), Some(answered_at)) => answered_at.since(sent_at),
+        match (self.last_success_sent_at, self.responded_at) {
+            (Some(sent_at), Some(responded_at)) => responded_at.since(sent_at),
             _ => Duration::ZERO,
         }
     }
 
-    /// Returns how long answers take, if the broker answers and clients notice the delay.
-    fn slow_answers(&self, now: Timestamp) -> Option<Duration> {
-        let units = self.usual_response_time.as_millis() / SLOW_ANSWER_UNIT.as_millis();
-        let answers = match self.reachability {
+    /// Returns how long responses take, if the broker responds and clients notice the delay.
+    fn slow_responses(&self, now: Timestamp) -> Option<Duration> {
+        let units = self.usual_response_time.as_millis() / SLOW_RESPONSE_UNIT.as_millis();
+        let responds = match self.reachability {
             Reachability::Reachable | Reachability::Late | Reachability::Recovering => true,
-            // Each answer of a very slow broker can come after the timeout.
+            // Each response of a very slow broker can come after the timeout.
             Reachability::TimedOut => self
-                .answered_at
+                .responded_at
                 .is_some_and(|at| now.since(at) < self.usual_response_time * 2),
             Reachability::Refused | Reachability::Closed | Reachability::Unknown(_) => false,
         };
-        let is_slow = answers && units > 0;
-        is_slow.then(|| SLOW_ANSWER_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
+        let is_slow = responds && units > 0;
+        is_slow.then(|| SLOW_RESPONSE_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
     }
 
     /// Returns why new connections fail. If the broker is unreachable, that says nothing more.
@@ -259,15 +259,15 @@ impl BrokerConnection {
         (self.longest_pause(now) * 3 / 2).clamp(policy.timeout, policy.timeout_max())
     }
 
-    /// Records an answer. `sent_at` is when the request was sent, if known.
-    pub(super) fn answered(
+    /// Records a response. `sent_at` is when the request was sent, if known.
+    pub(super) fn responded(
         &mut self,
         at: Timestamp,
         sent_at: Option<Timestamp>,
         local_health: u8,
         policy: &DetectPolicy,
     ) {
-        if self.answered_at.is_some() && !self.was_closed {
+        if self.responded_at.is_some() && !self.was_closed {
             let gap = at.since(self.silent_since);
             // Limit the gap, so that an outage does not make long gaps look usual.
             self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2))
@@ -280,7 +280,8 @@ impl BrokerConnection {
                 self.longest_pause = (gap, at);
             }
 
-            // An overloaded broker needs as long for every answer. It is slow, and does not pause.
+            // An overloaded broker needs as long for every response. It is slow, and does not
+            // pause.
             if has_paused && gap.saturating_sub(self.last_response_time()) >= LONG_PAUSE_MIN {
                 self.long_pauses
                     .retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
@@ -297,18 +298,20 @@ impl BrokerConnection {
         self.failed_while_active = false;
         self.is_catching_up |= self.reachability.is_unreachable();
         if self
-            .answered_at
+            .responded_at
             .is_none_or(|before| at.since(before.plus(self.muted_for)) >= LONG_PAUSE_MIN)
         {
             self.steady_since = at;
         }
 
-        self.answered_at = Some(at);
+        self.responded_at = Some(at);
         self.muted_for = Duration::ZERO;
         if let Some(sent_at) = sent_at
-            && self.answer_sent_at.is_none_or(|newest| sent_at > newest)
+            && self
+                .last_success_sent_at
+                .is_none_or(|newest| sent_at > newest)
         {
-            self.answer_sent_at = Some(sent_at);
+            self.last_success_sent_at = Some(sent_at);
         }
         self.silent_since = at;
         self.refusals = 0;
@@ -318,21 +321,22 @@ impl BrokerConnection {
             return self.set_reachability(Reachability::Reachable, at);
         }
 
-        // A broker that answers again may fail again at once. If one answer made it healthy, it
+        // A broker that responds again may fail again at once. If one response made it healthy, it
         // could be chosen as a new leader between two failures. So it stays `Recovering` until it
-        // has answered for `detect.healthy_after` without a gap. This node stops reporting it as
-        // unreachable with the first answer.
-        let answering_since = *self.answering_since.get_or_insert(at);
-        if at.since(answering_since) >= policy.healthy_after {
+        // has responded for `detect.healthy_after` without a gap. This node stops reporting it as
+        // unreachable with the first response.
+        let responding_since = *self.responding_since.get_or_insert(at);
+        if at.since(responding_since) >= policy.healthy_after {
             self.must_recover = false;
-            self.answering_since = None;
+            self.responding_since = None;
             self.set_reachability(Reachability::Reachable, at);
         } else {
             self.set_reachability(Reachability::Recovering, at);
         }
     }
 
-    /// Records the throttle time of the last answer. No ping is sent meanwhile, so it is no silence.
+    /// Records the throttle time of the last response. No ping is sent meanwhile, so it is no
+    /// silence.
     pub(super) fn throttled(&mut self, muted_for: Duration) {
         self.muted_for = muted_for;
         self.silent_since = self.silent_since.plus(muted_for);
@@ -341,7 +345,7 @@ impl BrokerConnection {
     pub(super) fn closed(&mut self, at: Timestamp) {
         self.was_closed = true;
         self.refusals = 0;
-        self.answering_since = None;
+        self.responding_since = None;
         if self.reachability == Reachability::Reachable {
             self.set_reachability(Reachability::Late, at);
         }
@@ -355,7 +359,7 @@ impl BrokerConnection {
     /// node, and the third must not reach the broker either (decision 4).
     pub(super) fn refused(&mut self, at: Timestamp) {
         self.was_closed = true;
-        self.answering_since = None;
+        self.responding_since = None;
         self.refusals = self.refusals.saturating_add(1);
         if self.refusals >= REFUSALS_MAX {
             self.set_unreachable(Reachability::Refused, at);
@@ -364,10 +368,10 @@ impl BrokerConnection {
         }
     }
 
-    /// Records that new connections are accepted, and closed before the first answer.
+    /// Records that new connections are accepted, and closed before the first response.
     pub(super) fn closed_early(&mut self, at: Timestamp, lag: MetadataLagState) {
         // This node may use the wrong security protocol, and so may the other two (invariant 5).
-        if !self.has_ever_answered() {
+        if !self.has_ever_responded() {
             return self.probe_failed(at, ProbeError::ClosedEarly);
         }
 
@@ -392,9 +396,9 @@ impl BrokerConnection {
 
     /// A ping or a new connection timed out. The next tick judges the silence, because only then is it
     /// known whether this node has run meanwhile.
-    pub(super) fn unanswered(&mut self, at: Timestamp) {
+    pub(super) fn got_no_response(&mut self, at: Timestamp) {
         self.refusals = 0;
-        self.answering_since = None;
+        self.responding_since = None;
         if matches!(
             self.reachability,
             Reachability::Reachable | Reachability::Unknown(_)
@@ -420,7 +424,7 @@ impl BrokerConnection {
     pub(super) fn probe_failed(&mut self, at: Timestamp, error: ProbeError) {
         self.silent_since = at;
         self.refusals = 0;
-        self.answering_since = None;
+        self.responding_since = None;
         self.set_reachability(Reachability::Unknown(error), at);
     }
 
@@ -428,7 +432,7 @@ impl BrokerConnection {
     pub(super) fn tick(&mut self, now: Timestamp, policy: &DetectPolicy) {
         let late = self.usual_gap.max(PING_INTERVAL) * 3 / 2;
         if now.since(self.silent_since) > late {
-            self.answering_since = None;
+            self.responding_since = None;
             if self.reachability == Reachability::Reachable {
                 self.set_reachability(Reachability::Late, now);
             }
@@ -460,7 +464,7 @@ impl BrokerConnection {
 
     fn set_unreachable(&mut self, reachability: Reachability, at: Timestamp) {
         self.must_recover = true;
-        self.answering_since = None;
+        self.responding_since = None;
         self.set_reachability(reachability, at);
     }
 

@@ -1,4 +1,4 @@
-//! Finds brokers that answer, but do not do their work. Kafka notices none of this.
+//! Finds brokers that respond, but do not do their work. Kafka notices none of this.
 //!
 //! Tanist writes no test records. The clients' own traffic is the probe: where they do not write,
 //! they do not wait either. `readings/copying.rs` judges leaders and followers, and `rules` disks.
@@ -29,8 +29,9 @@ const MANY_LEADERS: usize = 100;
 /// What the other probes show of a broker.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct BrokerSigns {
-    /// Since when it has answered pings without a long pause. `None` if it does not answer now.
-    pub(super) answers_since: Option<Timestamp>,
+    /// Since when it has responded to pings without a long pause. `None` if it does not respond
+    /// now.
+    pub(super) responding_since: Option<Timestamp>,
     pub(super) metadata_lag: MetadataLagState,
 }
 
@@ -173,7 +174,7 @@ impl GrayFailures {
                 since: now,
                 forwards_since: None,
             });
-            lag.since = lag.since.max(own.answers_since.unwrap_or_default());
+            lag.since = lag.since.max(own.responding_since.unwrap_or_default());
             lag.forwards_since = lag.forwards_since.filter(|at| lag.is_suspicious(*at));
         }
 
@@ -201,7 +202,7 @@ impl GrayFailures {
         );
 
         for (&broker, &lag) in &self.lags {
-            // If several brokers that answer begin to lag together, the controller or its network
+            // If several brokers that respond begin to lag together, the controller or its network
             // is the more likely cause. But the brokers of a rack can share their storage.
             let is_overdue = readings
                 .stuck_deadline()
@@ -209,7 +210,7 @@ impl GrayFailures {
             let has_other_cause = self
                 .lagging_with(broker, lag, now, signs)
                 .any(|other| !is_overdue || !share_rack(broker, other, readings));
-            if !answers(broker, signs) || has_other_cause {
+            if !responds(broker, signs) || has_other_cause {
                 continue;
             }
 
@@ -232,7 +233,7 @@ impl GrayFailures {
         evidence
     }
 
-    /// Returns the other brokers that answer, and began to lag at about the same time.
+    /// Returns the other brokers that respond, and began to lag at about the same time.
     fn lagging_with(
         &self,
         broker: BrokerId,
@@ -245,7 +246,8 @@ impl GrayFailures {
                 lag.began_at.since(other_lag.began_at),
                 other_lag.began_at.since(lag.began_at),
             );
-            let lags_too = other != broker && answers(other, signs) && other_lag.is_suspicious(now);
+            let lags_too =
+                other != broker && responds(other, signs) && other_lag.is_suspicious(now);
             (lags_too && apart < STALLED_AFTER).then_some(other)
         })
     }
@@ -259,16 +261,16 @@ impl GrayFailures {
     /// Returns the end of a broker's last pause or lag, which stops all its work at once.
     ///
     /// Each such disturbance restarts the clock, so it delays a finding, but never hides one.
-    /// Returns `None` if the broker does not answer, which is left to the timeout (decision 11).
+    /// Returns `None` if the broker does not respond, which is left to the timeout (decision 11).
     fn works_since(
         &self,
         broker: BrokerId,
         signs: &BTreeMap<BrokerId, BrokerSigns>,
     ) -> Option<Timestamp> {
-        let answers_since = signs.get(&broker)?.answers_since?;
+        let responding_since = signs.get(&broker)?.responding_since?;
         let lagged_at = self.lagged_at.get(&broker).copied().unwrap_or_default();
 
-        Some(answers_since.max(lagged_at))
+        Some(responding_since.max(lagged_at))
     }
 
     fn probes(
@@ -285,7 +287,7 @@ impl GrayFailures {
         samples::add_unmeasured_lags(&mut sample, &self.partitions_settled_at, now, readings);
         let mut probes = Vec::new();
         for (broker, lag) in &self.lags {
-            if !answers(*broker, signs) || !lag.is_suspicious(now) {
+            if !responds(*broker, signs) || !lag.is_suspicious(now) {
                 continue;
             }
 
@@ -296,7 +298,7 @@ impl GrayFailures {
             }
         }
 
-        sample.retain(|broker, _| answers(*broker, signs));
+        sample.retain(|broker, _| responds(*broker, signs));
         if !sample.is_empty() {
             self.sample_due_at = now.plus(COPIED_WITHIN);
             probes.push(ProbeRequest::Sample(sample));
@@ -332,10 +334,10 @@ impl GrayFailures {
     }
 }
 
-fn answers(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {
+fn responds(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {
     signs
         .get(&broker)
-        .is_some_and(|own| own.answers_since.is_some())
+        .is_some_and(|own| own.responding_since.is_some())
 }
 
 fn share_rack(one: BrokerId, other: BrokerId, readings: &Readings) -> bool {

@@ -27,7 +27,7 @@ fn path() -> Listener {
 }
 
 impl Story {
-    /// Three brokers that have answered every 250 ms for five seconds, until time 0.
+    /// Three brokers that have responded every 250 ms for five seconds, until time 0.
     fn healthy() -> Self {
         let tracker = BrokerTracker::new(NodeId(1), &Policy::default(), path(), BTreeSet::new());
         let mut story = Self {
@@ -38,7 +38,7 @@ impl Story {
         for quarter in 0..20 {
             let now = at(0).minus(Duration::from_millis(250 * (19 - quarter)));
             for broker in 1..=3 {
-                story.fact(now, answered(broker, now));
+                story.fact(now, responded(broker, now));
             }
         }
 
@@ -91,26 +91,26 @@ impl Story {
     }
 
     fn tick(&mut self, ms: u64) -> bool {
-        // The other brokers keep answering. Otherwise this node's local health would get worse.
+        // The other brokers keep responding. Otherwise this node's local health would get worse.
         for broker in 2..=3 {
-            self.fact(at(ms), answered(broker, at(ms)));
+            self.fact(at(ms), responded(broker, at(ms)));
         }
         let update = self.tracker.tick(at(ms));
         self.probes.extend(update.probes);
         update.changed
     }
 
-    fn answers(&mut self, ms: u64) {
-        self.fact(at(ms), answered(1, at(ms)));
+    fn responds(&mut self, ms: u64) {
+        self.fact(at(ms), responded(1, at(ms)));
     }
 
-    /// The broker answers, is silent for some time, and answers again.
+    /// The broker responds, is silent for some time, and responds again.
     fn pauses(&mut self, ms: u64, lasts: u64) {
-        self.answers(ms);
+        self.responds(ms);
         for later in (50..lasts).step_by(50) {
             self.tick(ms + later);
         }
-        self.answers(ms + lasts);
+        self.responds(ms + lasts);
     }
 
     fn metadata_lag(&mut self, ms: u64, offsets: [Option<u64>; 3]) {
@@ -155,8 +155,8 @@ impl Story {
     }
 }
 
-fn answered(broker: i32, sent_at: Timestamp) -> Fact {
-    let outcome = PingOutcome::Answered {
+fn responded(broker: i32, sent_at: Timestamp) -> Fact {
+    let outcome = PingOutcome::Responded {
         rtt: Duration::from_millis(1),
     };
     Fact::Ping {
@@ -235,36 +235,36 @@ fn silent_broker_is_late_and_then_times_out() {
 }
 
 #[test]
-fn broker_is_healthy_after_answering_for_ten_seconds() {
+fn broker_is_healthy_after_responding_for_ten_seconds() {
     let mut story = Story::healthy();
     refused_twice(&mut story);
     story.connection_event(2000, ConnectionEvent::Opened);
     assert_eq!(story.reachability(), Reachability::Recovering);
     for ms in (2250..12_000).step_by(250) {
-        story.answers(ms);
+        story.responds(ms);
         story.tick(ms);
         assert_eq!(story.reachability(), Reachability::Recovering, "at {ms}");
     }
 
-    // This answer shows the other nodes that the broker works again, although it is still
+    // This response shows the other nodes that the broker works again, although it is still
     // recovering.
     assert_eq!(
         story.sees(11_800).last_success_sent_ago,
         Some(Duration::from_millis(50))
     );
-    story.answers(12_000);
+    story.responds(12_000);
     assert_eq!(story.reachability(), Reachability::Reachable);
 }
 
 #[test]
-fn gap_in_the_answers_restarts_the_recovery_time() {
+fn gap_in_the_responses_restarts_the_recovery_time() {
     let mut story = Story::healthy();
     refused_twice(&mut story);
     for ms in (2000..11_000).step_by(250) {
-        story.answers(ms);
+        story.responds(ms);
     }
     story.tick(11_500);
-    story.answers(12_100);
+    story.responds(12_100);
     assert_eq!(story.reachability(), Reachability::Recovering);
 }
 
@@ -337,7 +337,7 @@ fn silence_begins_when_a_throttle_ends() {
 }
 
 #[test]
-fn first_answer_of_the_next_controller_is_reported_at_once() {
+fn first_response_of_the_next_controller_is_reported_at_once() {
     let mut story = Story::caught_up();
     story.tick(4000);
     assert_eq!(story.reachability(), Reachability::TimedOut);
@@ -370,7 +370,7 @@ fn lost_route_to_one_broker_counts_as_silence() {
 }
 
 #[test]
-fn lost_route_while_no_broker_answers_is_unknown() {
+fn lost_route_while_no_broker_responds_is_unknown() {
     let mut story = Story::healthy();
     story.fact(at(1500), no_route());
     story.tick(60_000);
@@ -435,7 +435,7 @@ fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
 
         story.tracker.readings.note_metadata(&reading);
         for ms in (250..9000).step_by(250) {
-            story.fact(at(ms), answered(3, at(ms)));
+            story.fact(at(ms), responded(3, at(ms)));
             let _ = story.tracker.tick(at(ms));
         }
 
@@ -555,7 +555,7 @@ fn restart_ends_the_long_pauses() {
     assert_eq!(story.sees(25_000).long_pauses, 1);
 
     refused_twice_after(&mut story, 25_000);
-    story.answers(40_000);
+    story.responds(40_000);
     assert_eq!(story.sees(40_000).long_pauses, 0);
 }
 
@@ -572,40 +572,44 @@ fn long_pauses_count_for_ten_minutes() {
 }
 
 #[test]
-fn slow_answers_are_reported_in_steps_of_half_a_second() {
+fn slow_responses_are_reported_in_steps_of_half_a_second() {
     let mut story = Story::healthy();
-    let mut delay_after = |answers: u64, took: u64| {
-        (0..answers).for_each(|_| {
-            story.fact(at(10_000), answered(1, at(10_000 - took)));
+    let mut delay_after = |responses: u64, took: u64| {
+        (0..responses).for_each(|_| {
+            story.fact(at(10_000), responded(1, at(10_000 - took)));
         });
         story
             .sees(10_000)
-            .slow_answers
+            .slow_responses
             .map(|delay| delay.as_millis())
     };
 
     assert_eq!(delay_after(50, 300), None);
-    assert_eq!(delay_after(1, 1400), None, "one slow answer is not enough");
+    assert_eq!(
+        delay_after(1, 1400),
+        None,
+        "one slow response is not enough"
+    );
     assert_eq!(delay_after(50, 1400), Some(1000));
     assert_eq!(delay_after(50, 1), None);
 }
 
 #[test]
-fn broker_that_needs_seconds_for_each_answer_is_slow() {
+fn broker_that_needs_seconds_for_each_response_is_slow() {
     let mut story = Story::healthy();
     let took = 7000;
-    for sent in (0..10).map(|answer| answer * took) {
+    for sent in (0..10).map(|response| response * took) {
         for later in (50..took).step_by(50) {
             story.tick(sent + later);
         }
-        story.fact(at(sent + took), answered(1, at(sent)));
+        story.fact(at(sent + took), responded(1, at(sent)));
     }
-    assert_eq!(story.sees(70_000).long_pauses, 1, "only the first answer");
+    assert_eq!(story.sees(70_000).long_pauses, 1, "only the first response");
 
     story.tick(73_500);
     assert_eq!(story.reachability(), Reachability::TimedOut);
-    assert!(story.sees(76_000).slow_answers.is_some());
-    assert_eq!(story.sees(90_000).slow_answers, None, "now it hangs");
+    assert!(story.sees(76_000).slow_responses.is_some());
+    assert_eq!(story.sees(90_000).slow_responses, None, "now it hangs");
 }
 
 #[test]
@@ -635,9 +639,9 @@ fn outage_does_not_count_as_a_pause() {
 
 #[test]
 fn pause_of_this_node_does_not_count_as_a_pause_of_the_broker() {
-    // The answers arrive before the first late tick, or after it.
+    // The responses arrive before the first late tick, or after it.
     let mut story = Story::healthy();
-    story.answers(5000);
+    story.responds(5000);
     assert_eq!(story.sees(5000).timeout, Duration::from_secs(3));
     let late = LocalHealthSample {
         timer_lag: Duration::from_secs(5),
@@ -645,7 +649,7 @@ fn pause_of_this_node_does_not_count_as_a_pause_of_the_broker() {
     };
     story.fact(at(10_000), Fact::LocalHealth(late));
     story.tick(10_000);
-    story.answers(10_001);
+    story.responds(10_001);
     assert_eq!(story.sees(10_001).timeout, Duration::from_secs(3));
 }
 
@@ -774,7 +778,7 @@ fn offset_reached_before_the_failure_does_not_count() {
 }
 
 #[test]
-fn broker_missing_in_the_answer_lags() {
+fn broker_missing_in_the_response_lags() {
     let mut story = Story::caught_up();
     story.metadata_lag(1250, [Some(12); 3]);
     story.metadata_lag(1500, [None, Some(13), Some(13)]);

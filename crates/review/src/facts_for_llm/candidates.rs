@@ -220,7 +220,7 @@ fn result_text(result: &CandidateResult) -> String {
         text.push_str(", several brokers of its rack are failing");
     }
     if score.is_slow {
-        text.push_str(", answers slowly");
+        text.push_str(", responds slowly");
     }
     if score.has_failed_recently {
         text.push_str(", has failed recently");

@@ -207,7 +207,7 @@ pub(crate) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     text
 }
 
-/// Says whether a broker answers each node on its client port.
+/// Says whether a broker responds to each node on its client port.
 pub(crate) fn probes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
     let unreachable_for = votes::count_votes(broker, snapshot, policy).unreachable_for;
     let mut parts = Vec::new();
@@ -223,17 +223,20 @@ pub(crate) fn probes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> 
             .reports
             .get(&node)
             .and_then(|received| received.report.brokers.get(&broker)?.silent_for);
-        let answered_ago = silent_for.map(|silent_for| silent_for.saturating_add(vote.age));
-        groups.entry(result).or_default().push((node, answered_ago));
+        let responded_ago = silent_for.map(|silent_for| silent_for.saturating_add(vote.age));
+        groups
+            .entry(result)
+            .or_default()
+            .push((node, responded_ago));
     }
 
     for (result, nodes) in groups {
-        let last_answer = match nodes.iter().filter_map(|(_, ago)| *ago).min() {
-            Some(ago) => format!("last answer {} ago", duration_text(ago)),
-            None => "no answer so far".to_owned(),
+        let last_response = match nodes.iter().filter_map(|(_, ago)| *ago).min() {
+            Some(ago) => format!("last response {} ago", duration_text(ago)),
+            None => "no response so far".to_owned(),
         };
         let nodes = join_and(nodes.iter().map(|(node, _)| node));
-        parts.push(format!("{result} for {nodes} ({last_answer})"));
+        parts.push(format!("{result} for {nodes} ({last_response})"));
     }
     parts.extend(weaknesses(broker, snapshot, policy));
 
@@ -246,9 +249,9 @@ pub(crate) fn probes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> 
 /// Returns `None` if the node cannot judge the broker.
 fn ping_result(vote: &Vote) -> Option<&'static str> {
     Some(match vote.reachability? {
-        Reachability::Reachable if vote.ballot == Ballot::Reachable => "still answered",
-        Reachability::Reachable => "answered so far",
-        Reachability::Recovering => "answered again",
+        Reachability::Reachable if vote.ballot == Ballot::Reachable => "still responding",
+        Reachability::Reachable => "responding so far",
+        Reachability::Recovering => "responding again",
         Reachability::Late => "late",
         Reachability::Refused => "connections refused",
         Reachability::Closed => "connections accepted and closed",
@@ -266,9 +269,9 @@ fn weaknesses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vec<Str
             count_text(pauses, "long pause")
         ));
     }
-    if let Some(delay) = votes::slow_answers(broker, snapshot, policy) {
+    if let Some(delay) = votes::slow_responses(broker, snapshot, policy) {
         clauses.push(format!(
-            "{broker} needs {} for an answer",
+            "{broker} needs {} for a response",
             duration_text(delay)
         ));
     }
@@ -329,8 +332,8 @@ pub(crate) fn about_other_brokers(
         let mut clauses = Vec::new();
         if let Some(found) = findings.iter().find(|found| found.broker == broker) {
             clauses.push(found.kind.problem(&broker.to_string()));
-        } else if !votes::count_votes(broker, snapshot, policy).answers_majority() {
-            clauses.push(format!("{broker} does not answer a majority in time"));
+        } else if !votes::count_votes(broker, snapshot, policy).responds_to_majority() {
+            clauses.push(format!("{broker} does not respond to a majority in time"));
         } else if snapshot.not_copying.contains_key(&broker) {
             clauses.push(FindingKind::SlowFollower.problem(&broker.to_string()));
         }
@@ -345,7 +348,7 @@ pub(crate) fn about_other_brokers(
 
     let others = count_text(healthy + unwell.len(), "other broker");
     if unwell.is_empty() {
-        return format!("The nodes get answers from the {others}, and see no failure there.");
+        return format!("The nodes get responses from the {others}, and see no failure there.");
     }
 
     let problems = unwell.len();

@@ -198,12 +198,12 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
             It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
-            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last response 1.50 s ago).
             S3 b1 no longer fetches Kafka's metadata log.
             S4 It is not measured yet whether clients still write to b1.
             S5 This is the only known outage of b1 in the last 24 h.
             S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
-            S7 The nodes get answers from the 2 other brokers, and see no failure there.
+            S7 The nodes get responses from the 2 other brokers, and see no failure there.
             S8 For 1 partition, the plan chooses b2; Kafka's first choice is b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions, no earlier outage.
             S9 For 1 partition, the plan chooses b3; Kafka's first choice is b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
@@ -231,12 +231,12 @@ fn prompt_states_facts_against_the_plan() {
             It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 2 of 3 nodes see that b1 has crashed.
-            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last response 1.50 s ago).
             S3 It is not measured yet whether b1 still stores Kafka's metadata log.
             S4 Clients still write to b1: its followers get new records in 2 partitions.
             S5 This is the only known outage of b1 in the last 24 h.
             S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
-            S7 The nodes get answers from the 2 other brokers, and see no failure there.
+            S7 The nodes get responses from the 2 other brokers, and see no failure there.
             S8 For 1 partition, the plan chooses b2; Kafka's first choice is b2. b2: not in sync, in another rack, leads 0 partitions, no earlier outage.
             S9 For 1 partition, the plan chooses b3; Kafka's first choice is b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
@@ -260,12 +260,12 @@ fn prompt_says_which_facts_are_unknown() {
             It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
-            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last response 1.50 s ago).
             S3 It is not measured yet whether b1 still stores Kafka's metadata log.
             S4 It is not measured yet whether clients still write to b1.
             S5 This is the only known outage of b1 in the last 24 h.
             S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
-            S7 The nodes get answers from the 2 other brokers, and see no failure there.
+            S7 The nodes get responses from the 2 other brokers, and see no failure there.
             S8 For 1 partition, the plan chooses b2; Kafka's first choice is b2. b2: in sync, lag not known, in another rack, leads 0 partitions, no earlier outage.
             S9 For 1 partition, the plan chooses b3; Kafka's first choice is b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions, no earlier outage.
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
@@ -289,12 +289,12 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         It has not run. After a doubt, it runs only if a person approves.
         Statements:
         S1 3 of 3 nodes see that clients cannot connect to b1.
-        S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+        S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last response 1.50 s ago).
         S3 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
         S4 The followers of b1 get no new records from it.
         S5 This is the only known outage of b1 in the last 24 h.
         S6 Cost of waiting: clients need b1 as the leader of 1 partition (no known traffic). Kafka alone elects only if the broker's heartbeats stop, by default 9 s later.
-        S7 The nodes get answers from the 3 other brokers, and see no failure there.
+        S7 The nodes get responses from the 3 other brokers, and see no failure there.
         S8 For 1 partition, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 40. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
         S9 The logs of 1 partition were read up to 5 s apart, so the traffic of 5 s can look like lag.
         S10 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.

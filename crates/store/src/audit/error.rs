@@ -94,8 +94,8 @@ pub enum AuditError {
     #[error("the audit log is out of use: {why}")]
     Down { why: String },
     /// The time limit has passed. An append may still succeed, and can be repeated.
-    #[error("the audit log did not answer within {within:?}")]
-    Unanswered { within: Duration },
+    #[error("the audit log did not respond within {within:?}")]
+    NoResponse { within: Duration },
     #[error("the thread of the audit log has stopped: restart this node")]
     Stopped,
 }

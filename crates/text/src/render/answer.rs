@@ -214,7 +214,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
             ))
         }
         OperatorResponse::OutcomeUnknown => line(text!(
-            "no answer in time, so the request may or may not have taken effect: check with `{}`",
+            "no response in time, so the request may or may not have taken effect: check with `{}`",
             actions::audit_list()
         )),
     }
@@ -408,7 +408,7 @@ fn refusal_text(why: &RequestRefusal) -> Text {
             )
         }
         RequestRefusal::Unanswered => {
-            "Tanist did not answer in time. This node or its leader may be busy: try again, or \
+            "Tanist did not respond in time. This node or its leader may be busy: try again, or \
              ask another node."
                 .into()
         }

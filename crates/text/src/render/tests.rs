@@ -206,7 +206,7 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                    +31 ms  n1 and n2 confirm the failure; the plan is ready
                    +34 ms  two nodes have stored the plan
                    +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
-                   +61 ms  step 1 answered by Kafka
+                   +61 ms  Kafka responded to step 1
                   +210 ms  two brokers show the result
                 New leaders
                   BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
@@ -266,7 +266,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                    +31 ms  n1 and n2 confirm the failure; the plan is ready
                    +34 ms  two nodes have stored the plan
                    +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
-                   +61 ms  step 1 answered by Kafka
+                   +61 ms  Kafka responded to step 1
                   +210 ms  two brokers show the result
                 New leaders
                   BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT

@@ -8,7 +8,9 @@ use kafka_protocol::ResponseError;
 
 use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
-use crate::kafka::protocol::{Acks, Answer, Client, ClientEvent, ClusterRequest, Endpoint, Quorum};
+use crate::kafka::protocol::{
+    Acks, Client, ClientEvent, ClusterRequest, Endpoint, Quorum, Response,
+};
 use crate::kafka::spec::{ClusterSpec, Version, isolated_controllers};
 use crate::kafka::timing;
 use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
@@ -44,13 +46,13 @@ fn describe_quorum(lab: &mut Lab, id: i32) -> Option<ClientEvent> {
 fn is_standby(event: Option<ClientEvent>) -> bool {
     matches!(
         event,
-        Some(ClientEvent::Answered { answer, .. })
-            if *answer == Answer::Error(ResponseError::NotLeaderOrFollower)
+        Some(ClientEvent::Responded { response, .. })
+            if *response == Response::Error(ResponseError::NotLeaderOrFollower)
     )
 }
 
 fn quorum(lab: &mut Lab) -> Quorum {
-    let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else {
+    let Some(Response::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else {
         panic!("no quorum")
     };
     quorum
@@ -126,7 +128,7 @@ fn broker_and_controller_in_one_process_stop_together() {
         assert_eq!(
             describe_quorum(&mut lab, 1),
             None,
-            "the kernel accepts the connection, but the process does not answer"
+            "the kernel accepts the connection, but the process does not respond"
         );
 
         lab.heal(fault);
@@ -298,10 +300,10 @@ fn each_role_has_its_own_listener() {
     assert_eq!(ping(&mut lab), ClientEvent::Refused);
     assert!(matches!(
         describe_quorum(&mut lab, 1),
-        Some(ClientEvent::Answered { .. })
+        Some(ClientEvent::Responded { .. })
     ));
     lab.heal("client-cut b1");
-    assert!(matches!(ping(&mut lab), ClientEvent::Answered { .. }));
+    assert!(matches!(ping(&mut lab), ClientEvent::Responded { .. }));
 }
 
 #[test]

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{
-    Acks, Answer, Client, ClientEvent, ClusterRequest, ConnectionId, ElectionKind, Endpoint,
-    RecordId, Request,
+    Acks, Client, ClientEvent, ClusterRequest, ConnectionId, ElectionKind, Endpoint, RecordId,
+    Request, Response,
 };
 use crate::kafka::spec::Version;
 use tanist_kafka_operations::{Reassignment, ReplicationFactorChange};
@@ -54,7 +54,7 @@ fn kill_closes_connections_but_stop_does_not() {
 }
 
 #[test]
-fn request_takes_effect_even_if_answer_is_lost() {
+fn request_takes_effect_even_if_response_is_lost() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
     let partition = lab.partitions()[0];
     let reorder = |lab: &mut Lab, replicas: [i32; 3]| {
@@ -80,7 +80,7 @@ fn request_takes_effect_even_if_answer_is_lost() {
         "opens the connection"
     );
     lab.inject("client-freeze b3 outbound");
-    assert_eq!(reorder(&mut lab, [2, 3, 1]), None, "the answer is lost");
+    assert_eq!(reorder(&mut lab, [2, 3, 1]), None, "the response is lost");
     assert_eq!(
         lab.kafka.truth().partition(partition).unwrap().replicas[0],
         BrokerId(2)
@@ -123,21 +123,21 @@ fn cut_listener_blocks_only_the_node_that_uses_it() {
     };
 
     assert_eq!(ping(&mut lab, 1), ClientEvent::Refused);
-    assert!(matches!(ping(&mut lab, 2), ClientEvent::Answered { .. }));
+    assert!(matches!(ping(&mut lab, 2), ClientEvent::Responded { .. }));
 }
 
 #[test]
 fn clients_see_denials_throttles_and_connection_limits() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
     lab.inject("client-deny b1");
-    let answer = lab.request(
+    let response = lab.request(
         Endpoint::Broker(BrokerId(1)),
         Request::Metadata(BTreeSet::new()),
         secs(0.1),
     );
     assert!(
-        matches!(answer, Some(Answer::Error(code)) if code.code() == 31),
-        "{answer:?}"
+        matches!(response, Some(Response::Error(code)) if code.code() == 31),
+        "{response:?}"
     );
 
     lab.heal("client-deny b1");
@@ -150,7 +150,7 @@ fn clients_see_denials_throttles_and_connection_limits() {
     lab.run(secs(0.1));
     assert!(matches!(
         &lab.events[&call].1,
-        ClientEvent::Answered { throttle_time: Some(span), .. } if *span == secs(0.4)
+        ClientEvent::Responded { throttle_time: Some(span), .. } if *span == secs(0.4)
     ));
     lab.heal("client-throttle b1 400ms");
     lab.inject("client-cap b1");
@@ -196,13 +196,13 @@ fn new_active_controller_restarts_the_sessions_of_brokers() {
     );
 
     lab.run(secs(0.1));
-    let ClientEvent::Answered { answer, .. } = lab.events[&call].1.clone() else {
-        panic!("no answer")
+    let ClientEvent::Responded { response, .. } = lab.events[&call].1.clone() else {
+        panic!("no response")
     };
 
     assert_eq!(
-        *answer,
-        Answer::Error(ResponseError::NotLeaderOrFollower),
+        *response,
+        Response::Error(ResponseError::NotLeaderOrFollower),
         "the restarted controller is a standby"
     );
 }
@@ -238,7 +238,7 @@ fn requests_wait_while_controllers_lack_majority() {
     lab.run(secs(8.0));
     assert!(
         lab.events.contains_key(&call),
-        "the request is answered when a controller is active again"
+        "the request gets a response when a controller is active again"
     );
 }
 
@@ -276,15 +276,15 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
     let mut lab = Lab::new(&spec, 2);
     let partition = lab.partitions()[0];
     let end = |lab: &mut Lab, id: i32| {
-        let answer = lab.request(
+        let response = lab.request(
             Endpoint::Broker(BrokerId(id)),
             ClusterRequest::ListOffsets(vec![partition]),
             secs(0.1),
         );
-        let Some(Answer::Offsets {
+        let Some(Response::Offsets {
             log_end_offsets: ends,
             ..
-        }) = answer
+        }) = response
         else {
             panic!("no log end offsets")
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
-use crate::kafka::protocol::{Acks, Answer, ClusterRequest, Endpoint, Reply, Request};
+use crate::kafka::protocol::{Acks, ClusterRequest, Endpoint, Reply, Request, Response};
 use crate::kafka::spec::Version;
 use crate::kafka::timing;
 use tanist_model::basics::ids::BrokerId;
@@ -165,7 +165,7 @@ fn kafka_returns_leadership_within_five_minutes() {
 }
 
 fn metadata_lag(lab: &mut Lab) -> BTreeMap<i32, u64> {
-    let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else {
+    let Some(Response::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else {
         panic!("no quorum")
     };
     quorum
@@ -201,7 +201,7 @@ fn metadata_lag_grows_only_if_process_or_disk_hangs() {
 }
 
 #[test]
-fn answered_reorder_shows_which_broker_lags() {
+fn acknowledged_reorder_shows_which_broker_lags() {
     for (fault, least, most) in [
         ("kill b1", 1, 8),
         ("hang b1", 1, 8),
@@ -213,8 +213,8 @@ fn answered_reorder_shows_which_broker_lags() {
             lab.inject(fault);
             lab.perform("reorder");
 
-            // The controller can answer before the brokers have fetched its records.
-            lab.run(timing::METADATA_DELAY.1 - timing::ADMIN_ANSWER.0);
+            // The controller can respond before the brokers have fetched its records.
+            lab.run(timing::METADATA_DELAY.1 - timing::ADMIN_RESPONSE.0);
             let mut lag = metadata_lag(&mut lab);
             assert!(
                 lag[&2] <= 1 && lag[&3] <= 1,
@@ -251,13 +251,13 @@ fn frozen_disk_blocks_only_requests_that_use_it() {
             .is_none()
     );
     lab.perform("unregister");
-    let Some(Answer::Reply(Reply::Metadata(stale))) =
+    let Some(Response::Reply(Reply::Metadata(stale))) =
         lab.request(endpoint, Request::Metadata(BTreeSet::new()), soon)
     else {
         panic!("no metadata")
     };
 
-    let Some(Answer::Reply(Reply::Metadata(fresh))) = lab.request(
+    let Some(Response::Reply(Reply::Metadata(fresh))) = lab.request(
         Endpoint::Broker(BrokerId(2)),
         Request::Metadata(BTreeSet::new()),
         soon,

@@ -279,7 +279,7 @@ fn events_with_consumers(
             for (consumer, partition) in (0..consumers).zip(partitions.iter().copied()) {
                 let connection_id = ConnectionId::new(Client::Consumer(consumer), broker);
                 if round % 4 == 3 {
-                    // Close the connection even if a request on it has no answer yet.
+                    // Close the connection even if a request on it has no response yet.
                     lab.kafka.close(lab.now, connection_id);
                 }
 
@@ -320,7 +320,7 @@ fn consumers_do_not_affect_other_clients() {
         let without_consumers = events_with_consumers(0, version);
         assert!(
             without_consumers.iter().flatten().count() < without_consumers.len(),
-            "some requests must stay unanswered"
+            "some requests must get no response"
         );
         assert!(
             without_consumers == events_with_consumers(3, version),

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::kafka::Kafka;
 use crate::kafka::protocol::{
-    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery,
-    ElectionKind, Endpoint, Reassignment, RecordId, ReplicaAssignment, ReplicationFactorChange,
-    Reply, Request,
+    Acks, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, ElectionKind,
+    Endpoint, Reassignment, RecordId, ReplicaAssignment, ReplicationFactorChange, Reply, Request,
+    Response,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, NodeId, PartitionId};
@@ -113,28 +113,28 @@ impl Lab {
             .send_request(self.now, ConnectionId::new(from, to), request)
     }
 
-    /// Sends a request from a new client and waits for the answer.
+    /// Sends a request from a new client and waits for the response.
     pub(super) fn request(
         &mut self,
         to: Endpoint,
         request: impl Into<ClusterRequest>,
         timeout: Duration,
-    ) -> Option<Answer> {
+    ) -> Option<Response> {
         self.clients += 1;
         let from = Client::Application(self.clients);
         let call = self.send(from, to, request);
         let end = self.now.plus(timeout);
-        let answer = self.wait(call, end);
+        let response = self.wait(call, end);
         self.kafka.close(self.now, ConnectionId::new(from, to));
-        answer
+        response
     }
 
-    pub(super) fn wait(&mut self, call: CallId, end: Timestamp) -> Option<Answer> {
+    pub(super) fn wait(&mut self, call: CallId, end: Timestamp) -> Option<Response> {
         while self.now < end && !self.events.contains_key(&call) {
             self.run_until(self.now.plus(Duration::from_millis(1)).min(end));
         }
         match self.events.get(&call) {
-            Some((_, ClientEvent::Answered { answer, .. })) => Some(*answer.clone()),
+            Some((_, ClientEvent::Responded { response, .. })) => Some(*response.clone()),
             Some((_, ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Closed)) | None => {
                 None
             }
@@ -142,7 +142,7 @@ impl Lab {
     }
 
     /// Sends a request to the active controller as a Tanist node does.
-    pub(super) fn admin(&mut self, request: impl Into<ClusterRequest>) -> Option<Answer> {
+    pub(super) fn admin(&mut self, request: impl Into<ClusterRequest>) -> Option<Response> {
         let endpoint = Endpoint::Controller(self.kafka.truth().active_controller()?);
         let call = self.send(Client::Node(NodeId(1)), endpoint, request);
         self.wait(call, self.now.plus(Duration::from_secs(5)))
@@ -166,7 +166,7 @@ impl Lab {
         self.kafka.truth().registrations()[&BrokerId(id)].epoch
     }
 
-    pub(super) fn reorder(&mut self, replicas: &[i32]) -> Option<Answer> {
+    pub(super) fn reorder(&mut self, replicas: &[i32]) -> Option<Response> {
         let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
         let reassignment = |partition| Reassignment {
             partition,
@@ -179,7 +179,7 @@ impl Lab {
         })
     }
 
-    pub(super) fn prefer(&mut self) -> Option<Answer> {
+    pub(super) fn prefer(&mut self) -> Option<Response> {
         let partitions = self.partitions();
         self.admin(Request::ElectLeaders {
             kind: ElectionKind::Preferred,
@@ -313,12 +313,12 @@ impl Lab {
     fn leaders(&mut self, partitions: &[PartitionId]) -> BTreeMap<PartitionId, BrokerId> {
         let mut views = Vec::new();
         for id in [2, 3] {
-            let answer = self.request(
+            let response = self.request(
                 Endpoint::Broker(BrokerId(id)),
                 Request::Metadata(BTreeSet::new()),
                 Duration::from_millis(50),
             );
-            if let Some(Answer::Reply(Reply::Metadata(metadata))) = answer {
+            if let Some(Response::Reply(Reply::Metadata(metadata))) = response {
                 views.push(metadata);
             }
         }
@@ -360,7 +360,7 @@ impl Writes {
 
             if matches!(
                 event,
-                ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. })
+                ClientEvent::Responded { response, .. } if matches!(**response, Response::Produced { .. })
             ) {
                 self.accepted.entry((acks, partition)).or_insert(*at);
             }

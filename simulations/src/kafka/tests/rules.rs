@@ -1,5 +1,5 @@
 //! Tests which requests Kafka accepts and refuses. Each line of a script shows a command and its
-//! answer.
+//! response.
 #![cfg(test)]
 
 use expect_test::expect;
@@ -311,7 +311,7 @@ fn acks_all_fails_if_isr_is_below_minimum() {
             produce one b1        at 0 in e0
             min-isr 1             done
             produce all b1        at 1 in e0
-            produce all b2        no answer
+            produce all b2        no response
         "#]],
     );
 }

@@ -1,4 +1,4 @@
-//! Runs the commands of a script on one partition with three replicas, and compares the answers
+//! Runs the commands of a script on one partition with three replicas, and compares the responses
 //! with the expected text.
 #![cfg(test)]
 
@@ -10,8 +10,8 @@ use kafka_protocol::ResponseError;
 
 use super::lab::{Lab, usual};
 use crate::kafka::protocol::{
-    Acks, Answer, ClusterRequest, ElectionKind, Endpoint, FetchRequest, NewTopic, Reassignment,
-    RecordId, ReplicaAssignment, ReplicationFactorChange, Reply, Request,
+    Acks, ClusterRequest, ElectionKind, Endpoint, FetchRequest, NewTopic, Reassignment, RecordId,
+    ReplicaAssignment, ReplicationFactorChange, Reply, Request, Response,
 };
 use crate::kafka::spec::{Settings, Version};
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId};
@@ -32,8 +32,8 @@ pub(super) fn check_set(
     let partition = lab.partitions()[0];
     let mut output = String::new();
     for command in script.split(';').map(str::trim) {
-        let answer = play(&mut lab, partition, command);
-        writeln!(output, "{command:<22}{answer}").unwrap();
+        let response = play(&mut lab, partition, command);
+        writeln!(output, "{command:<22}{response}").unwrap();
     }
     let output: Vec<&str> = output.lines().map(str::trim_end).collect();
     expected.assert_eq(&(output.join("\n") + "\n"));
@@ -67,19 +67,19 @@ fn play(lab: &mut Lab, partition: tanist_model::basics::ids::PartitionId, comman
         "records" => format!("{}", lab.kafka.truth().records(partition).len()),
         "lost-acks-one" => format!("{}", lab.kafka.truth().lost_unreplicated()),
         "fetch" => fetch(lab, partition, rest),
-        "find-leader" => describe_answer(lab.request(
+        "find-leader" => describe_response(lab.request(
             Endpoint::Broker(parse_broker(rest)),
             ClusterRequest::FindLeader(partition),
             Duration::from_secs(1),
         )),
         "produce" => produce(lab, partition, rest),
-        "cluster" => describe_answer(lab.request(
+        "cluster" => describe_response(lab.request(
             Endpoint::Broker(parse_broker(rest)),
             Request::DescribeCluster,
             Duration::from_secs(1),
         )),
         _ => match admin_request(lab, partition, word, rest) {
-            Some(request) => describe_answer(lab.admin(request)),
+            Some(request) => describe_response(lab.admin(request)),
             None => {
                 lab.inject(command);
                 String::new()
@@ -196,7 +196,7 @@ fn produce(lab: &mut Lab, partition: tanist_model::basics::ids::PartitionId, res
     };
     let server = Endpoint::Broker(BrokerId(endpoint.trim_start_matches('b').parse().unwrap()));
     let record = RecordId(lab.now.0);
-    describe_answer(lab.request(
+    describe_response(lab.request(
         server,
         ClusterRequest::Produce {
             partition,
@@ -219,7 +219,7 @@ fn fetch(lab: &mut Lab, partition: tanist_model::basics::ids::PartitionId, rest:
         leader_epoch,
     };
     let endpoint = Endpoint::Broker(words[0].parse().unwrap());
-    describe_answer(lab.request(
+    describe_response(lab.request(
         endpoint,
         ClusterRequest::Fetch(fetch_request),
         Duration::from_secs(1),
@@ -262,21 +262,21 @@ fn show(lab: &Lab, partition: tanist_model::basics::ids::PartitionId) -> String 
     )
 }
 
-fn describe_answer(answer: Option<Answer>) -> String {
-    match answer {
-        None => "no answer".to_owned(),
-        Some(Answer::Error(code)) => code.to_string(),
-        Some(Answer::Reply(Reply::Done)) => "done".to_owned(),
-        Some(Answer::Reply(Reply::PartitionResults(outcomes))) => {
+fn describe_response(response: Option<Response>) -> String {
+    match response {
+        None => "no response".to_owned(),
+        Some(Response::Error(code)) => code.to_string(),
+        Some(Response::Reply(Reply::Done)) => "done".to_owned(),
+        Some(Response::Reply(Reply::PartitionResults(outcomes))) => {
             let one = |code: &Option<ResponseError>| {
                 code.map_or("done".to_owned(), |code| code.to_string())
             };
             outcomes.values().map(one).collect::<Vec<_>>().join(", ")
         }
-        Some(Answer::Reply(Reply::Reassignments(ongoing))) if ongoing.is_empty() => {
+        Some(Response::Reply(Reply::Reassignments(ongoing))) if ongoing.is_empty() => {
             "nothing".to_owned()
         }
-        Some(Answer::Reply(Reply::Reassignments(ongoing))) => {
+        Some(Response::Reply(Reply::Reassignments(ongoing))) => {
             let one = ongoing.values().next().unwrap();
             format!(
                 "{} adding {} removing {}",
@@ -285,16 +285,16 @@ fn describe_answer(answer: Option<Answer>) -> String {
                 ids(&one.removing)
             )
         }
-        Some(Answer::Reply(Reply::Cluster { registered, .. })) => registered
+        Some(Response::Reply(Reply::Cluster { registered, .. })) => registered
             .iter()
             .map(|(id, state)| format!("{id} {state}"))
             .collect::<Vec<_>>()
             .join(", "),
-        Some(Answer::Produced {
+        Some(Response::Produced {
             offset,
             leader_epoch,
         }) => format!("at {offset} in {leader_epoch}"),
-        Some(Answer::Fetched(fetched)) => {
+        Some(Response::Fetched(fetched)) => {
             let epochs: String = fetched
                 .epochs
                 .iter()
@@ -306,14 +306,14 @@ fn describe_answer(answer: Option<Answer>) -> String {
                 fetched.high_watermark
             )
         }
-        Some(Answer::PartitionLeader {
+        Some(Response::PartitionLeader {
             leader,
             leader_epoch,
         }) => {
             let leader = leader.map_or("no leader".to_owned(), |leader| format!("{leader} leads"));
             format!("{leader} in {leader_epoch}")
         }
-        Some(Answer::TopicCreated(_)) => "created".to_owned(),
+        Some(Response::TopicCreated(_)) => "created".to_owned(),
         Some(other) => format!("{other:?}"),
     }
 }

@@ -8,8 +8,8 @@ use kafka_protocol::ResponseError;
 
 use super::lab::{Lab, secs, usual};
 use crate::kafka::protocol::{
-    Acks, Answer, ClusterRequest, Endpoint, Reassignment, RecordId, ReplicaAssignment,
-    ReplicaSelection, ReplicationFactorChange, Reply, Request, ThrottleRates, ThrottledReplicas,
+    Acks, ClusterRequest, Endpoint, Reassignment, RecordId, ReplicaAssignment, ReplicaSelection,
+    ReplicationFactorChange, Reply, Request, Response, ThrottleRates, ThrottledReplicas,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
@@ -39,11 +39,11 @@ fn filled(version: Version) -> (Lab, PartitionId) {
             timeout,
         };
 
-        let answer = lab.request(Endpoint::Broker(ONE), produce, secs(1.0));
+        let response = lab.request(Endpoint::Broker(ONE), produce, secs(1.0));
         let expected = Offset(u64::from(CHUNK) * (number + 1) - 1);
         assert!(
-            matches!(answer, Some(Answer::Produced { offset, .. }) if offset == expected),
-            "{answer:?}"
+            matches!(response, Some(Response::Produced { offset, .. }) if offset == expected),
+            "{response:?}"
         );
     }
 
@@ -68,10 +68,10 @@ fn throttle(
         topic: topic.topic,
         throttled,
     });
-    assert_eq!(done, Some(Answer::Reply(Reply::Done)));
+    assert_eq!(done, Some(Response::Reply(Reply::Done)));
     assert_eq!(
         lab.admin(ClusterRequest::SetThrottleRates { broker, rates }),
-        Some(Answer::Reply(Reply::Done))
+        Some(Response::Reply(Reply::Done))
     );
 }
 
@@ -110,17 +110,17 @@ fn joined(
             return (grew, Some(took));
         }
 
-        let answer = lab.request(
+        let response = lab.request(
             Endpoint::Broker(TWO),
             ClusterRequest::ListOffsets(vec![partition]),
             secs(1.0),
         );
-        let Some(Answer::Offsets {
+        let Some(Response::Offsets {
             log_end_offsets: ends,
             ..
-        }) = answer
+        }) = response
         else {
-            panic!("{answer:?}")
+            panic!("{response:?}")
         };
 
         let end = ends[0].1.map_or(last, |end| end.offset);
@@ -319,11 +319,11 @@ fn broker_refuses_settings_of_other_brokers() {
 
     assert_eq!(
         set_rates(&mut lab, Endpoint::Broker(ONE), ONE),
-        Some(Answer::Reply(Reply::Done))
+        Some(Response::Reply(Reply::Done))
     );
     assert_eq!(
         set_rates(&mut lab, Endpoint::Broker(TWO), ONE),
-        Some(Answer::Error(ResponseError::InvalidRequest))
+        Some(Response::Error(ResponseError::InvalidRequest))
     );
     let unregistered = lab.admin(ClusterRequest::SetThrottleRates {
         broker: BrokerId(9),
@@ -332,7 +332,7 @@ fn broker_refuses_settings_of_other_brokers() {
 
     assert_eq!(
         unregistered,
-        Some(Answer::Error(ResponseError::BrokerIdNotRegistered))
+        Some(Response::Error(ResponseError::BrokerIdNotRegistered))
     );
     let unknown = ClusterRequest::SetThrottledReplicas {
         topic: tanist_model::basics::ids::TopicId([9; 16]),
@@ -340,6 +340,6 @@ fn broker_refuses_settings_of_other_brokers() {
     };
     assert_eq!(
         lab.admin(unknown),
-        Some(Answer::Error(ResponseError::UnknownTopicOrPartition))
+        Some(Response::Error(ResponseError::UnknownTopicOrPartition))
     );
 }

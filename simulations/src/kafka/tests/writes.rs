@@ -8,8 +8,8 @@ use expect_test::{Expect, expect};
 
 use super::lab::{Lab, secs};
 use crate::kafka::protocol::{
-    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId,
-    ReplicaAssignment,
+    Acks, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId, ReplicaAssignment,
+    Response,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -63,8 +63,8 @@ fn failed_writes(lab: &mut Lab) -> String {
         received.is_some_and(|(_, event)| {
             matches!(
                 event,
-                ClientEvent::Answered { answer, .. }
-                    if matches!(**answer, Answer::Produced { .. })
+                ClientEvent::Responded { response, .. }
+                    if matches!(**response, Response::Produced { .. })
             )
         })
     };

@@ -7,7 +7,7 @@ use tanist_controller::event::{Event, NodeRole};
 use tanist_model::basics::ids::{LeaderEpoch, NodeId, Offset};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{
-    ConnectionEvent, CopyAnswer, Fact, Observation, PingOutcome,
+    ConnectionEvent, CopyResponse, Fact, Observation, PingOutcome,
 };
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
@@ -113,7 +113,7 @@ impl BugInjector {
                 if let Some(early) = self.early_step.as_mut() {
                     early.result = Some(result);
                 }
-                self.answer_early_step();
+                self.respond_to_early_step();
                 self.take_injected_events()
             }
             (bug, mut event) => {
@@ -211,13 +211,13 @@ fn alter_copies(bug: InjectedBug, event: &mut Event) {
         return;
     };
 
-    for (_, answer) in Arc::make_mut(&mut reading.copies).values_mut() {
-        match (bug, answer) {
-            (InjectedBug::ElectsLongestLog, CopyAnswer::Described(copy)) => {
+    for (_, response) in Arc::make_mut(&mut reading.copies).values_mut() {
+        match (bug, response) {
+            (InjectedBug::ElectsLongestLog, CopyResponse::Described(copy)) => {
                 copy.last_epoch = Some(LeaderEpoch(0));
                 copy.last_epoch_start = Offset(0);
             }
-            (InjectedBug::OverstatesLoss, CopyAnswer::Described(copy)) => {
+            (InjectedBug::OverstatesLoss, CopyResponse::Described(copy)) => {
                 copy.high_watermark = Offset(copy.high_watermark.0.saturating_mul(10));
             }
             _ => {}

@@ -60,7 +60,7 @@ pub(super) async fn send_by_bot(
             )
             .await?
         {
-            Answer { ok: true, .. } => {
+            Response { ok: true, .. } => {
                 let is_more_urgent = message
                     .known
                     .open_as
@@ -80,20 +80,20 @@ pub(super) async fn send_by_bot(
                 return Ok(format!("{channel_id}/{ts}"));
             }
             // The message was deleted, or the workspace does not allow changes to old ones.
-            Answer { error, .. }
+            Response { error, .. }
                 if ["message_not_found", "edit_window_closed"].contains(&error.as_str()) => {}
-            answer => answer.check()?,
+            response => response.check()?,
         }
     }
 
-    let answer = bot
+    let response = bot
         .call(
             "chat.postMessage",
             &content(&message, [("channel", channel)]),
         )
         .await?;
-    let id = format!("{}/{}", answer.channel, answer.ts);
-    answer.check().map(|()| id)
+    let id = format!("{}/{}", response.channel, response.ts);
+    response.check().map(|()| id)
 }
 
 struct Bot<'a> {
@@ -105,7 +105,7 @@ struct Bot<'a> {
 /// Slack reports most errors with the status 200.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Answer {
+struct Response {
     ok: bool,
     error: String,
     /// The ID of the channel.
@@ -115,7 +115,7 @@ struct Answer {
 }
 
 impl Bot<'_> {
-    async fn call(&self, method: &str, body: &Json) -> Result<Answer, DeliveryError> {
+    async fn call(&self, method: &str, body: &Json) -> Result<Response, DeliveryError> {
         let url = format!("{}/{method}", self.api);
         let authorization = SecretString::from(format!("Bearer {}", self.token.expose_secret()));
         let request = Request {
@@ -123,12 +123,12 @@ impl Bot<'_> {
             content_type: "application/json; charset=utf-8",
             ..Request::json(&url, body, "see https://api.slack.com/methods")
         };
-        let answer = http::send(request, self.ca).await?;
-        Ok(serde_json::from_str(&answer).unwrap_or_default())
+        let response = http::send(request, self.ca).await?;
+        Ok(serde_json::from_str(&response).unwrap_or_default())
     }
 }
 
-impl Answer {
+impl Response {
     fn check(self) -> Result<(), DeliveryError> {
         if self.ok {
             return Ok(());
@@ -145,14 +145,14 @@ impl Answer {
             "missing_scope" => "give your Slack app the scope chat:write, and install it again",
             "is_archived" => "choose another channel in alerts.slack.channel",
             "internal_error" | "fatal_error" | "service_unavailable" | "request_timeout" | "" => {
-                let answer = if self.error.is_empty() {
-                    "unknown answer".to_owned()
+                let response = if self.error.is_empty() {
+                    "unknown response".to_owned()
                 } else {
                     self.error
                 };
                 return Err(DeliveryError::Failed {
                     host: "Slack".to_owned(),
-                    answer,
+                    response,
                 });
             }
             _ => "see https://api.slack.com/methods/chat.postMessage",
@@ -160,7 +160,7 @@ impl Answer {
 
         Err(DeliveryError::Refused {
             host: "Slack".to_owned(),
-            answer: shorten(&self.error, 100),
+            response: shorten(&self.error, 100),
             advice,
         })
     }

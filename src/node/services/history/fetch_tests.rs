@@ -158,8 +158,8 @@ fn end(records: &[CommittedRecord]) -> ChainHead {
 }
 
 #[tokio::test]
-async fn lost_history_is_fetched_in_several_answers() {
-    // More than fits into one answer.
+async fn lost_history_is_fetched_in_several_responses() {
+    // More than fits into one response.
     let records = history("true", 3_000);
     let mut network = TestNetwork::open();
     let (_whole, first) = network.start(1, &[2], &records, end(&records)).await;

@@ -1,5 +1,5 @@
 //! `bench-node`: measures what a trio costs beside clusters of several sizes, and how soon it
-//! answers a crash there.
+//! responds to a crash there.
 //!
 //! The lab's proxies count requests and bytes, so the result does not depend on Tanist's own
 //! metrics.

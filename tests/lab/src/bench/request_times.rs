@@ -9,7 +9,8 @@ use tanist_model::failover::outcome::{FailoverStage, TimelineEntry};
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct RequestTimes {
     pub(super) sent_ms: u64,
-    pub(super) answered_ms: u64,
+    #[serde(rename = "answered_ms")]
+    pub(super) responded_ms: u64,
 }
 
 /// Returns `None` unless the entry is the outcome of a plan whose first step was done.
@@ -18,10 +19,10 @@ pub(super) fn request_times(entry: &Value) -> Option<RequestTimes> {
     outcome.pointer("/steps/0/status/done")?;
 
     let timeline = Vec::<TimelineEntry>::deserialize(outcome.get("timeline")?).ok()?;
-    let [sent, answered] = [FailoverStage::Sent(1), FailoverStage::Answered(1)]
+    let [sent, responded] = [FailoverStage::Sent(1), FailoverStage::Responded(1)]
         .map(|stage| timeline.iter().rfind(|mark| mark.stage == stage));
     Some(RequestTimes {
         sent_ms: sent?.after_us / 1_000,
-        answered_ms: answered?.after_us / 1_000,
+        responded_ms: responded?.after_us / 1_000,
     })
 }

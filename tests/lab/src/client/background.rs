@@ -117,7 +117,7 @@ async fn await_record(cluster: &Cluster, partition: TopicPartition) -> Result<()
         let ends = broker
             .end_offsets(asked, ReplicaSide::OwnLog, TOPIC_INTERVAL)
             .await;
-        let mut offsets = ends.iter().flat_map(|answer| &answer.body);
+        let mut offsets = ends.iter().flat_map(|response| &response.body);
         if offsets.any(|end| end.end_offset.is_ok_and(|offset| offset > 0)) {
             return Ok(());
         }

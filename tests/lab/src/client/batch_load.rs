@@ -235,13 +235,13 @@ impl BatchLoad {
         };
 
         let partitions: Vec<TopicPartition> = partitions(&self.topic).collect();
-        let answer = connection
+        let response = connection
             .end_offsets(&partitions, ReplicaSide::OwnLog, TIMEOUT)
             .await
             .map_err(|error| kafka_error(action(), &error))?;
 
         let mut ends = ByPartition::new();
-        for end in answer.body {
+        for end in response.body {
             let offset = end
                 .end_offset
                 .map_err(|error| kafka_error(action(), &error))?;
@@ -265,12 +265,12 @@ async fn produce(
         .cycle()
     {
         ticks.tick().await;
-        let Ok(answer) = produce_batches(&leader, request, Acks::Leader, TIMEOUT, TIMEOUT).await
+        let Ok(response) = produce_batches(&leader, request, Acks::Leader, TIMEOUT, TIMEOUT).await
         else {
             break;
         };
 
-        for appended in answer.body {
+        for appended in response.body {
             if let Ok(first) = appended.offset {
                 let end = first + i64::from(traffic.batch_records);
                 acknowledged.insert(appended.partition.partition, end);
@@ -297,6 +297,6 @@ async fn connect(cluster: &Cluster, broker: BrokerId) -> Result<Connection, LabE
 fn kafka_error(action: String, error: &dyn std::error::Error) -> LabError {
     LabError::Kafka {
         action,
-        answer: error_chain(error),
+        response: error_chain(error),
     }
 }

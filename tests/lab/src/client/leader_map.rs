@@ -31,17 +31,17 @@ impl LeaderMap {
         self.addresses.get(&leader).copied()
     }
 
-    /// Adds a broker's answer. Returns whether anything has changed.
-    fn update(&mut self, answer: &MetadataView) -> bool {
+    /// Adds a broker's response. Returns whether anything has changed.
+    fn update(&mut self, response: &MetadataView) -> bool {
         let before = self.clone();
-        for broker in &answer.brokers {
+        for broker in &response.brokers {
             if let Ok(ip) = broker.endpoint.host.parse() {
                 self.addresses
                     .insert(broker.id, SocketAddr::new(ip, broker.endpoint.port));
             }
         }
 
-        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             // Kafka reports no epoch for a partition without a leader. Keep the last known leader.
             let Some(epoch) = partition.leader_epoch else {
                 continue;
@@ -90,9 +90,9 @@ pub(super) fn watch_leaders(
     (map, tasks)
 }
 
-/// A healthy broker answers within milliseconds, or within some tens of milliseconds for 500
+/// A healthy broker responds within milliseconds, or within some tens of milliseconds for 500
 /// partitions under load.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn poll_broker(
     broker: SocketAddr,
@@ -110,11 +110,11 @@ async fn poll_broker(
             None => admin::connect(broker).await.ok(),
         };
         if let Some(connection) = connection
-            && let Ok(answer) = connection
-                .metadata(TopicFilter::Named(&names), ANSWER_TIMEOUT)
+            && let Ok(response) = connection
+                .metadata(TopicFilter::Named(&names), RESPONSE_TIMEOUT)
                 .await
         {
-            updates.send_if_modified(|map| map.update(&answer.body));
+            updates.send_if_modified(|map| map.update(&response.body));
             open = Some(connection);
         }
 

@@ -55,7 +55,7 @@ pub async fn final_read(
         let Some(leader) = partition.leader else {
             return Err(LabError::Kafka {
                 action: format!("read {topic}"),
-                answer: format!("partition {} has no leader", partition.index),
+                response: format!("partition {} has no leader", partition.index),
             });
         };
 
@@ -156,12 +156,12 @@ async fn read_replica(
     partition: i32,
     broker: i32,
 ) -> Result<ReplicaLog, LabError> {
-    let failed = |answer: String| LabError::Kafka {
+    let failed = |response: String| LabError::Kafka {
         action: format!(
             "read partition {partition} of {} from b{broker}",
             topic.name
         ),
-        answer,
+        response,
     };
     let address = cluster
         .direct_broker_address(BrokerId(broker), Listener::Clients)

@@ -2,8 +2,8 @@
 //! opened after the fault.
 //!
 //! Several workers share the partitions. Each has its own connections, because Kafka serves one
-//! request per connection at a time and answers a batch only when its slowest partition is done. A
-//! worker retries as soon as a request was refused or a leader has changed.
+//! request per connection at a time and responds to a batch only when its slowest partition is
+//! done. A worker retries as soon as a request was refused or a leader has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -165,8 +165,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Enough that a batch has about 30 of 500 partitions, and few enough for a small machine.
 const WORKERS_MAX: usize = 16;
 /// Longer than successful replication takes. If the leader changes, the worker does not wait for
-/// the answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// the response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Measures some of the partitions.
 #[derive(Debug)]
@@ -312,12 +312,12 @@ impl ProbeContext {
         };
 
         let records: Vec<_> = partitions.iter().map(named).collect();
-        let answer = connection
-            .produce(&records, acks, ANSWER_TIMEOUT)
+        let response = connection
+            .produce(&records, acks, RESPONSE_TIMEOUT)
             .await
             .ok()?;
         let after = clock::now().saturating_duration_since(self.fault);
-        let recovered = answer
+        let recovered = response
             .body
             .iter()
             .filter(|result| result.offset.is_ok())
@@ -328,8 +328,8 @@ impl ProbeContext {
     }
 }
 
-/// Waits until one of the partitions has another leader. The current request may never get an
-/// answer.
+/// Waits until one of the partitions has another leader. The current request may never get a
+/// response.
 async fn await_other_leader(
     mut leaders: watch::Receiver<LeaderMap>,
     address: SocketAddr,

@@ -11,7 +11,7 @@ use crate::requests::{encode_batch, produce_batches};
 use crate::{Acks, LabRequests, admin};
 use tanist_kafka_client::wire::{TopicPartition, WireError};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default of the Java client.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ impl RawProducer {
         record_bytes: 6,
         pause: Duration::from_millis(20),
     };
-    /// As fast as the broker answers.
+    /// As fast as the broker responds.
     pub const FLOOD: Self = Self {
         record_bytes: 4_000,
         pause: Duration::ZERO,
@@ -41,7 +41,7 @@ impl RawProducer {
         loop {
             if let Ok(connection) = admin::connect(address).await {
                 while connection
-                    .produce(&records, Acks::Leader, ANSWER_TIMEOUT)
+                    .produce(&records, Acks::Leader, RESPONSE_TIMEOUT)
                     .await
                     .is_ok()
                 {

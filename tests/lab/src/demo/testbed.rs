@@ -358,7 +358,7 @@ impl DemoTestbed {
                 .collect();
             return Err(LabError::Kafka {
                 action: "keep every record".to_owned(),
-                answer: reports.join("; "),
+                response: reports.join("; "),
             });
         }
 

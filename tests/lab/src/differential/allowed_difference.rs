@@ -73,7 +73,7 @@ const ONE_BATCH: &str =
     "the metadata log shows both changes of one batch, and the model only their result";
 
 const DISK_BLOCKS_THREADS: &str =
-    "blocked writes may occupy all threads, so that ListOffsets gets no answer";
+    "blocked writes may occupy all threads, so that ListOffsets gets no response";
 
 const fn anywhere(
     field: RecordField,

@@ -31,7 +31,7 @@ pub struct Difference {
 pub enum RecordField {
     /// The list of stages itself.
     Stage,
-    Answers,
+    Responses,
     Waits,
     States,
     Reassignment,
@@ -136,7 +136,7 @@ impl DifferenceContext {
                 found.push(self.difference(field, left.join(" | "), right.join(" | ")));
             }
         };
-        lists(RecordField::Answers, &left.answers, &right.answers);
+        lists(RecordField::Responses, &left.responses, &right.responses);
         lists(
             RecordField::States,
             &merge_isr_steps(&left.states),

@@ -1,6 +1,6 @@
 //! What was read from a cluster at one moment.
 //!
-//! The lab fills these values from the metadata log and from Kafka's answers to clients. The
+//! The lab fills these values from the metadata log and from Kafka's responses to clients. The
 //! model's tests fill them from the simulated cluster.
 
 use std::collections::{BTreeMap, BTreeSet};

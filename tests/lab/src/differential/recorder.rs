@@ -16,7 +16,7 @@ use tanist_model::kafka::metadata::BrokerState;
 #[derive(Debug, Default)]
 pub struct Recorder {
     lines: BTreeMap<Action, CellRecord>,
-    answers: BTreeMap<Action, Vec<String>>,
+    responses: BTreeMap<Action, Vec<String>>,
     took: Vec<DurationClass>,
     last_partitions: BTreeMap<Action, ObservedPartition>,
     last_registrations: BTreeMap<BrokerId, ObservedRegistration>,
@@ -52,9 +52,9 @@ impl Recorder {
         self.remember(reading);
     }
 
-    /// Notes Kafka's answer to a request of this cell.
-    pub fn add_answer(&mut self, action: Action, answer: String) {
-        self.answers.entry(action).or_default().push(answer);
+    /// Notes Kafka's response to a request of this cell.
+    pub fn add_response(&mut self, action: Action, response: String) {
+        self.responses.entry(action).or_default().push(response);
     }
 
     /// Adds a duration that applies to all cells of the batch.
@@ -77,7 +77,7 @@ impl Recorder {
             let before = self.last_partitions.get(action);
             let stage_record = StageRecord {
                 stage,
-                answers: self.answers.remove(action).unwrap_or_default(),
+                responses: self.responses.remove(action).unwrap_or_default(),
                 waits: self.took.clone(),
                 states: path_text(before, &cell.states),
                 reassignment: cell.reassignment.as_ref().map(reassignment_text),
@@ -276,7 +276,7 @@ fn views_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMa
 }
 
 /// Compares each log end offset with the leader's, or with the highest one if the leader does not
-/// answer. The result is `level`, `behind` or `ahead`.
+/// respond. The result is `level`, `behind` or `ahead`.
 fn ends_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap<String, String> {
     let leader = present(cell, before).and_then(|truth| truth.leader);
     let leader_end = leader.and_then(|leader| cell.log_end_offsets.get(&leader)?.as_ref().ok());

@@ -33,7 +33,7 @@ pub enum ReadingStage {
     Hidden,
     /// During the fault, before the action.
     Before,
-    /// After the answer to the action.
+    /// After the response to the action.
     Acted,
     /// After Kafka's own reaction.
     Later,
@@ -48,9 +48,10 @@ pub enum ReadingStage {
 #[serde(deny_unknown_fields)]
 pub struct StageRecord {
     pub stage: ReadingStage,
-    /// Kafka's answers since the last stage: `ok` or the name of an error.
+    /// Kafka's responses since the last stage: `ok` or the name of an error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub answers: Vec<String>,
+    #[serde(rename = "answers")]
+    pub responses: Vec<String>,
     /// How long the awaited changes took.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits: Vec<DurationClass>,

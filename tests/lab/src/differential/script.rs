@@ -61,7 +61,7 @@ pub enum ScriptCommand {
     Heal(Fault),
     /// Sends a request that creates the state. Fails the test if Kafka refuses it.
     Prepare(Vec<Action>, ScriptRequest),
-    /// Sends the tested request and records the answer for these cells.
+    /// Sends the tested request and records the response for these cells.
     Act(Vec<Action>, ScriptRequest),
     /// Waits for a condition, at most for this time, and records how long it took.
     Await(Condition, Duration),
@@ -478,7 +478,7 @@ impl CellBatch {
                 BROKERS.to_vec(),
             ),
             // Do not write to broker 1. Blocked writes would occupy all its threads, and it could
-            // not answer anything else.
+            // not respond to anything else.
             InitialState::DiskStalled | InitialState::DeviceStalled => (
                 ScriptCommand::Await(Condition::TimeElapsed, ISR_SHRINK_WAIT),
                 vec![SECOND, THIRD],

@@ -32,7 +32,7 @@ pub enum InitialState {
     Stopped,
     Terminated,
     ClientCut,
-    /// The leader does not answer clients.
+    /// The leader does not respond to clients.
     ClientFrozen,
     /// Followers cannot fetch from the leader, but are still in the ISR.
     ReplicationFrozen,

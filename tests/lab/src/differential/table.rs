@@ -49,7 +49,7 @@ pub fn skip_reason(state: InitialState, action: Action) -> Option<&'static str> 
         }
         (InitialState::Imbalanced, Action::None | Action::Preferred | Action::Reorder) => None,
         (InitialState::Imbalanced, _) => {
-            Some("the answer does not depend on the leader: see healthy")
+            Some("the response does not depend on the leader: see healthy")
         }
         (InitialState::CombinedKilled, action) => {
             skip_uncovered(action, Coverage::TanistRequests, SEE_KILLED)

@@ -179,9 +179,9 @@ fn change_of_any_field_is_detected() {
 const CHANGES: &[fn(&mut StageRecord) -> bool] = &[
     |record| {
         record
-            .answers
+            .responses
             .first_mut()
-            .map(|answer| answer.push('!'))
+            .map(|response| response.push('!'))
             .is_some()
     },
     |record| {

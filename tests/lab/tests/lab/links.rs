@@ -33,7 +33,7 @@ async fn pair() -> Pair {
     let client = connect_soon(link.address()).await;
     // The link also connects to the server, to check whether it listens. Find the client's
     // connection.
-    let server = answer(&listener, client).await;
+    let server = accept(&listener, client).await;
     Pair {
         listener,
         link,
@@ -42,7 +42,7 @@ async fn pair() -> Pair {
     }
 }
 
-async fn answer(listener: &TcpListener, mut client: TcpStream) -> (TcpStream, TcpStream) {
+async fn accept(listener: &TcpListener, mut client: TcpStream) -> (TcpStream, TcpStream) {
     client.write_all(b"?").await.unwrap();
     loop {
         let (mut server, _) = timeout(SOON, listener.accept()).await.unwrap().unwrap();
@@ -72,7 +72,7 @@ async fn until_refused(address: SocketAddr) {
             .expect("the connection attempt ends in time");
         match connected {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => return,
-            Ok(_) | Err(_) => assert!(clock::now() < deadline, "{address} still answers"),
+            Ok(_) | Err(_) => assert!(clock::now() < deadline, "{address} still responds"),
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -183,7 +183,7 @@ async fn cut_link_resets_and_refuses_connections() {
     until_refused(link.address()).await;
     link.set(|mode| mode.gate = Gate::Open);
     let client = connect_soon(link.address()).await;
-    let (mut client, mut server) = answer(&listener, client).await;
+    let (mut client, mut server) = accept(&listener, client).await;
     server.write_all(b"again").await.unwrap();
     receives(&mut client, b"again").await;
 }
@@ -275,7 +275,7 @@ async fn link_refuses_connections_while_its_server_is_down() {
     until_refused(link.address()).await;
     let listener = TcpListener::bind(address).await.unwrap();
     let client = connect_soon(link.address()).await;
-    let (_client, _server) = answer(&listener, client).await;
+    let (_client, _server) = accept(&listener, client).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

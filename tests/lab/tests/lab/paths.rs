@@ -18,8 +18,8 @@ const SILENCE: Duration = Duration::from_millis(1_500);
 /// Needs a cluster with shorter timeouts. Afterwards the cluster is healthy, but other brokers lead
 /// the topic.
 pub(crate) async fn network_faults_take_effect_and_heal(cluster: &Cluster, topic: &TopicView) {
-    delay_slows_down_answers(cluster).await;
-    bandwidth_limit_slows_down_answers(cluster).await;
+    delay_slows_down_responses(cluster).await;
+    bandwidth_limit_slows_down_responses(cluster).await;
     leader_without_followers_fails_acks_all(cluster, topic).await;
     broker_without_controllers_loses_leadership(cluster, topic).await;
 }
@@ -38,8 +38,8 @@ async fn open(cluster: &Cluster, broker: BrokerId) -> Connection {
     .unwrap()
 }
 
-/// Sends two requests over one connection. Returns how long both answers took.
-async fn two_answers(connection: &Connection) -> Duration {
+/// Sends two requests over one connection. Returns how long both responses took.
+async fn two_responses(connection: &Connection) -> Duration {
     let began = clock::now();
     for _ in 0..2 {
         connection.metadata(TopicFilter::All, SOON).await.unwrap();
@@ -47,26 +47,26 @@ async fn two_answers(connection: &Connection) -> Duration {
     began.elapsed()
 }
 
-/// Checks that the fault makes two answers take at least this long, and that healing ends it.
+/// Checks that the fault makes two responses take at least this long, and that healing ends it.
 async fn check_slowdown(cluster: &Cluster, fault: &str, at_least: Duration) {
     let fault: Fault = fault.parse().unwrap();
     let connection = open(cluster, FAULTY).await;
-    let healthy = two_answers(&connection).await;
+    let healthy = two_responses(&connection).await;
     cluster.inject(&fault).unwrap();
-    let slow = two_answers(&connection).await;
+    let slow = two_responses(&connection).await;
     cluster.heal(&fault).unwrap();
-    println!("{fault}: two answers in {slow:?} instead of {healthy:?}");
+    println!("{fault}: two responses in {slow:?} instead of {healthy:?}");
     assert!(at_least <= slow, "{fault}: {slow:?}");
     let end = clock::now() + SOON;
 
     // Use new connections, because the old one may still be delayed.
-    while at_least <= two_answers(&open(cluster, FAULTY).await).await {
+    while at_least <= two_responses(&open(cluster, FAULTY).await).await {
         assert!(clock::now() < end, "{fault} does not heal");
     }
 }
 
-async fn delay_slows_down_answers(cluster: &Cluster) {
-    // Both answers are delayed in both directions.
+async fn delay_slows_down_responses(cluster: &Cluster) {
+    // Both responses are delayed in both directions.
     check_slowdown(
         cluster,
         "client-delay b1 from clients 300ms",
@@ -75,8 +75,8 @@ async fn delay_slows_down_answers(cluster: &Cluster) {
     .await;
 }
 
-async fn bandwidth_limit_slows_down_answers(cluster: &Cluster) {
-    // The first answer has some hundred bytes, and the second one has to wait for them.
+async fn bandwidth_limit_slows_down_responses(cluster: &Cluster) {
+    // The first response has some hundred bytes, and the second one has to wait for them.
     check_slowdown(
         cluster,
         "client-limit b1 from clients 200B/s",

@@ -105,7 +105,7 @@ pub struct Score {
     pub promotion: Promotion,
     pub shares_failed_rack: FailedRack,
     pub lag: Lag,
-    /// Whether the broker answers slowly, while most others do not.
+    /// Whether the broker responds slowly, while most others do not.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_slow: bool,
     /// Whether the broker has failed a short time ago, and may well do so again.
@@ -218,10 +218,10 @@ pub enum Ineligible {
     LogEndOffsetUnknown,
     /// No majority of the nodes can reach the broker.
     Unreachable,
-    /// The broker answers pings but lags in the metadata log: its disk has stalled, or it is cut
-    /// off from the controllers.
+    /// The broker responds to pings but lags in the metadata log: its disk has stalled, or it is
+    /// cut off from the controllers.
     MetadataLagging,
-    /// The broker answers, but a majority of the nodes sees that it does not do its work.
+    /// The broker responds, but a majority of the nodes sees that it does not do its work.
     GrayFailure,
     /// The broker is suspected, and Kafka alone would leave the partition with its present leader.
     Suspected,

@@ -1,7 +1,7 @@
 //! Merges what several sources know about the metadata.
 //!
-//! Each broker answers from its own copy of the metadata log, which may be outdated. For each
-//! partition, the higher leader epoch wins. In a tie, the first source wins, but among answers to
+//! Each broker responds from its own copy of the metadata log, which may be outdated. For each
+//! partition, the higher leader epoch wins. In a tie, the first source wins, but among responses to
 //! the same question the smaller ISR does: a broker with old metadata may still list a replica that
 //! has failed.
 
@@ -20,10 +20,10 @@ enum Additions {
 }
 
 impl ClusterMetadata {
-    /// Merges the answers of several brokers to the same question. Returns `None` if there are
+    /// Merges the responses of several brokers to the same question. Returns `None` if there are
     /// none.
-    pub fn merge_answers(answers: impl IntoIterator<Item = Arc<Self>>) -> Option<Arc<Self>> {
-        answers
+    pub fn merge_responses(responses: impl IntoIterator<Item = Arc<Self>>) -> Option<Arc<Self>> {
+        responses
             .into_iter()
             .reduce(|merged, other| merge(&merged, &other, Additions::Take))
     }
@@ -203,14 +203,14 @@ mod tests {
     fn higher_leader_epoch_wins_in_any_order() {
         let [old, new] =
             [&[(0, 1, 4), (1, 1, 4)], &[(0, 2, 5), (1, 2, 4)]].map(|list| Arc::new(metadata(list)));
-        let merged = |answers: [&Arc<ClusterMetadata>; 2]| {
-            ClusterMetadata::merge_answers(answers.into_iter().cloned()).unwrap()
+        let merged = |responses: [&Arc<ClusterMetadata>; 2]| {
+            ClusterMetadata::merge_responses(responses.into_iter().cloned()).unwrap()
         };
         assert_eq!(leaders(&merged([&old, &new])), [(0, 2), (1, 1)]);
         assert_eq!(
             leaders(&merged([&new, &old])),
             [(0, 2), (1, 2)],
-            "the first answer wins a tie"
+            "the first response wins a tie"
         );
 
         assert_eq!(leaders(&old.completed_by(&new)), [(0, 2), (1, 1)]);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn smaller_isr_wins_among_answers_with_the_same_epoch() {
+    fn smaller_isr_wins_among_responses_with_the_same_epoch() {
         let small = Arc::new(metadata(&[(0, 1, 4)]));
         let mut large = ClusterMetadata::clone(&small);
         large
@@ -229,9 +229,9 @@ mod tests {
             .values_mut()
             .for_each(|partition| partition.isr = [1, 2].map(BrokerId).into());
         let large = Arc::new(large);
-        for answers in [[&small, &large], [&large, &small]] {
+        for responses in [[&small, &large], [&large, &small]] {
             assert_eq!(
-                ClusterMetadata::merge_answers(answers.into_iter().cloned()).as_ref(),
+                ClusterMetadata::merge_responses(responses.into_iter().cloned()).as_ref(),
                 Some(&small)
             );
         }
@@ -244,11 +244,11 @@ mod tests {
     }
 
     #[test]
-    fn only_answers_of_the_same_time_add_partitions() {
+    fn only_responses_of_the_same_time_add_partitions() {
         let [small, large] = [&[(1, 1, 4)][..], &[(0, 1, 4), (1, 1, 4), (2, 1, 4)]]
             .map(|list| Arc::new(metadata(list)));
         assert_eq!(
-            ClusterMetadata::merge_answers([Arc::clone(&small), Arc::clone(&large)]),
+            ClusterMetadata::merge_responses([Arc::clone(&small), Arc::clone(&large)]),
             Some(Arc::clone(&large))
         );
         assert_eq!(
@@ -256,7 +256,7 @@ mod tests {
             small,
             "the other partitions may have been deleted"
         );
-        assert_eq!(ClusterMetadata::merge_answers([]), None);
+        assert_eq!(ClusterMetadata::merge_responses([]), None);
     }
 
     #[test]

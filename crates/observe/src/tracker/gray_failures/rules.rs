@@ -33,9 +33,9 @@ pub(super) struct LagEpisode {
 }
 
 impl LagEpisode {
-    pub(super) fn note_forwarded(&mut self, sent_at: Timestamp, answered_at: Timestamp) {
+    pub(super) fn note_forwarded(&mut self, sent_at: Timestamp, responded_at: Timestamp) {
         if self.is_suspicious(sent_at) {
-            self.forwards_since.get_or_insert(answered_at);
+            self.forwards_since.get_or_insert(responded_at);
         }
     }
 
@@ -85,7 +85,7 @@ pub(super) fn stalled_disk(
     let is_unreadable = readings
         .broker_probe_errors
         .get(&(ProbeKind::Offsets, broker))
-        == Some(&ProbeError::NoAnswer);
+        == Some(&ProbeError::NoResponse);
     let partitions = readings
         .replicas_of(broker)
         .filter(|replica| was_busy(replica, lag.began_at))

@@ -19,7 +19,7 @@ pub struct AffectedPartitions {
     pub offline: PartitionSet,
     /// The brokers with a complete copy of the partitions without a leader.
     pub last_copies: BTreeSet<BrokerId>,
-    /// The brokers that answer, although Kafka has fenced them.
+    /// The brokers that respond, although Kafka has fenced them.
     pub fenced_but_running: BTreeSet<BrokerId>,
     pub under_min_isr: PartitionSet,
     /// The stopped brokers of other alerts, without which these partitions refuse writes.

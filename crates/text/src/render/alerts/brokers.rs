@@ -1,5 +1,5 @@
-//! The texts of the alerts about brokers that pause, answer slowly, refuse logins or connections, or have
-//! recovered, and about Kafka's controllers.
+//! The texts of the alerts about brokers that pause, respond slowly, refuse logins or connections,
+//! or have recovered, and about Kafka's controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,8 +40,8 @@ pub fn keeps_failing(broker: BrokerId) -> AlertText {
     )
 }
 
-/// Describes brokers that work, but slowly: those that need these times for an answer, and followers
-/// that copy late. Faster brokers could lead for `to_demote`.
+/// Describes brokers that work, but slowly: those that need these times for a response, and
+/// followers that copy late. Faster brokers could lead for `to_demote`.
 pub fn slow_brokers(
     response_times: &BTreeMap<BrokerId, Duration>,
     to_demote: BTreeSet<BrokerId>,

@@ -13,7 +13,7 @@ use crate::render::answer::risks::free_disk_space;
 use crate::render::formatting::{count_text, escape, join_and};
 use crate::{Text, actions, text};
 
-/// The fullest log directory of a broker, when it last answered.
+/// The fullest log directory of a broker, when it last responded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FullDisk<'a> {
     pub path: &'a str,
@@ -53,8 +53,8 @@ pub fn disk_nearly_full(
 pub(super) fn full_disk_cause(failed: &FailedBroker) -> Option<Text> {
     let broker = failed.broker;
     Some(text!(
-        "A full disk may be the cause: when {broker} last answered, {}. Enlarge the disk or remove \
-         other files before you start {broker}. Keep Kafka's own files.",
+        "A full disk may be the cause: when {broker} last responded, {}. Enlarge the disk or \
+         remove other files before you start {broker}. Keep Kafka's own files.",
         failed.full_disk?.text()
     ))
 }

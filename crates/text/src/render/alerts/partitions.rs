@@ -71,8 +71,8 @@ pub fn cluster(
         None
     };
     let title = match (effect, error) {
-        (Some(effect), Some(ProbeError::NoAnswer)) => format!("{effect}, and no broker answers"),
-        (None, Some(ProbeError::NoAnswer)) => "no Kafka broker answers".to_owned(),
+        (Some(effect), Some(ProbeError::NoResponse)) => format!("{effect}, and no broker responds"),
+        (None, Some(ProbeError::NoResponse)) => "no Kafka broker responds".to_owned(),
         (None, Some(error)) => {
             format!(
                 "Tanist cannot read the metadata of the Kafka cluster ({})",
@@ -86,7 +86,7 @@ pub fn cluster(
     };
 
     match error {
-        Some(ProbeError::NoAnswer) => details.push(text!(
+        Some(ProbeError::NoResponse) => details.push(text!(
             "Check whether the brokers run, and whether the Tanist nodes can reach them: {}",
             actions::status()
         )),
@@ -261,7 +261,7 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, metadata: &ClusterMetadata) -> Alert
 
     if switched_off {
         details.push(text!(
-            "Tanist's failover has removed them although Kafka answered in time, so Tanist has \
+            "Tanist's failover has removed them although Kafka responded in time, so Tanist has \
              set {FAST_FAILOVER} to \"never\". Please report this with your Kafka release."
         ));
     }

@@ -13,11 +13,11 @@ use crate::render::formatting::{duration_text, join_and};
 use crate::render::kafka::probe_errors::probe_subject;
 use crate::{Text, actions, text};
 
-/// Warns that forwarded requests get no answer. Tanist talks only to brokers, so it cannot tell
+/// Warns that forwarded requests get no response. Tanist talks only to brokers, so it cannot tell
 /// whether Kafka has an active controller.
 pub fn controller_unreachable() -> AlertText {
     AlertText::new(
-        "Kafka's controller does not answer through any broker, so Tanist cannot fail over"
+        "Kafka's controller does not respond through any broker, so Tanist cannot fail over"
             .to_owned(),
         vec![
             "If the active controller hangs or has lost its host, brokers keep forwarding to it \
@@ -48,7 +48,7 @@ pub fn missing_readings(
     }
 
     AlertText::new(
-        format!("Kafka has not answered some requests of the Tanist node {node} for minutes"),
+        format!("Kafka has not responded to some requests of the Tanist node {node} for minutes"),
         vec![
             text!("{node} cannot read {}.", subjects.join("; ")),
             "A failover may overlook a new throttle, a reassignment or a lagging replica.".into(),

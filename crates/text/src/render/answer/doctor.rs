@@ -139,7 +139,7 @@ fn unusable_broker(broker: BrokerId, unusable: &UnusableBroker) -> String {
             escape(why)
         ),
         AddressProblem::OtherBroker(other) => format!(
-            "{broker} tells clients to use {address}, but {other} answers there. Clients that \
+            "{broker} tells clients to use {address}, but {other} responds there. Clients that \
              connect like Tanist cannot use the partitions that {broker} leads. Correct its \
              advertised.listeners, or the proxy or load balancer at that address."
         ),
@@ -268,7 +268,7 @@ fn failovers(checkup: &Checkup, style: Style) -> Text {
             "This cluster does not let Tanist move leadership ({}), so Tanist can only watch it.",
             reason(why)
         ),
-        (Some(Access::Unanswered(why)), _) => format!(
+        (Some(Access::NoResponse(why)), _) => format!(
             "These times show no gain, because it is not known whether Tanist can move leadership \
              here ({}).",
             reason(why)
@@ -372,7 +372,7 @@ fn abilities(checkup: &Checkup, style: Style) -> String {
             }
             Access::NotOffered => "no: this cluster does not offer the request".to_owned(),
             Access::Refused(_) => "no: this cluster refuses the request".to_owned(),
-            Access::Unanswered(why) => format!("unknown: {}", escape(why)),
+            Access::NoResponse(why) => format!("unknown: {}", escape(why)),
         };
         rows.add_row([purpose(*ability).to_owned(), possible]);
     }

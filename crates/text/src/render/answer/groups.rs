@@ -190,7 +190,7 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
 
     if !view.silent_brokers.is_empty() {
         lines.push(format!(
-            "Groups may be missing, because {} did not answer.",
+            "Groups may be missing, because {} did not respond.",
             join_and(&view.silent_brokers)
         ));
     }
@@ -243,14 +243,14 @@ pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
     let mut sentences: Vec<Text> = Vec::new();
     if let Some(diagnosis) = &group.diagnosis {
         let (cause, advice) = cause_text(group, diagnosis, now_wall_ms);
-        let time = diagnosis.kafka_answers_in.map(precise_duration_text);
+        let time = diagnosis.kafka_responds_in.map(precise_duration_text);
         sentences.push(match (diagnosis.cause, time) {
             (LagCause::SlowBroker(broker), Some(time)) => {
-                text!("{broker} answers in {time}; {cause}.")
+                text!("{broker} responds in {time}; {cause}.")
             }
             (LagCause::NoCoordinator(_) | LagCause::NoLeader(_) | LagCause::CommitsRefused, _)
             | (_, None) => full_sentence(&cause).into(),
-            (_, Some(time)) => text!("Kafka answers in {time}; {cause}."),
+            (_, Some(time)) => text!("Kafka responds in {time}; {cause}."),
         });
         sentences.extend(advice);
     }
@@ -435,7 +435,7 @@ fn cause_text(
 
     let (text, advice): (String, Text) = match *cause {
         LagCause::NoCoordinator(Some(broker)) => (
-            format!("its coordinator {broker} does not answer"),
+            format!("its coordinator {broker} does not respond"),
             see_status,
         ),
         LagCause::NoCoordinator(None) => (
@@ -448,7 +448,7 @@ fn cause_text(
             see_status,
         ),
         LagCause::NoLeader(Some(broker)) => (
-            format!("{broker} leads {partition} and does not answer"),
+            format!("{broker} leads {partition} and does not respond"),
             see_status,
         ),
         LagCause::NoLeader(None) => (

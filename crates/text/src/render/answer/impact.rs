@@ -137,7 +137,7 @@ fn what(Impact { effect, topics, .. }: &Impact) -> String {
             have(topics)
         ),
         Availability::LeaderUnreachable => {
-            format!("{} a leader that does not answer", have(topics))
+            format!("{} a leader that does not respond", have(topics))
         }
         Availability::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
         Availability::AtMinIsr | Availability::Full => {

@@ -320,10 +320,10 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         .fold(what_tanist_did(incident), |text, clause| {
             text!("{} But {clause}.", text)
         });
-    let answers_again = view
+    let responds_again = view
         .brokers
         .iter()
-        .any(|listed| listed.id == *broker && listed.answers());
+        .any(|listed| listed.id == *broker && listed.responds());
     let to_do = match state {
         Some(IncidentState::PendingApproval(_)) => {
             Some("Approve the plan, or reject it.".to_owned())
@@ -345,7 +345,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         _ if kind.is_gray() => {
             sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{}.", remedy.plain()))
         }
-        _ if answers_again || failback.is_some() => None,
+        _ if responds_again || failback.is_some() => None,
         _ if *kind == FindingKind::ClientListenerUnreachable => Some(format!(
             "Check the client listener, advertised.listeners and the network of {broker}."
         )),
@@ -361,9 +361,9 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
             "{}. Noticed at {noticed_at}.",
             sentences::past_problem(*kind, *broker)
         )
-    } else if answers_again && !kind.is_gray() {
+    } else if responds_again && !kind.is_gray() {
         format!(
-            "{}. Noticed at {noticed_at}. Now it answers.",
+            "{}. Noticed at {noticed_at}. Now it responds.",
             sentences::past_problem(*kind, *broker)
         )
     } else {

@@ -109,12 +109,12 @@ fn silence_text(silence: &Silence) -> String {
         TimeoutEffect::NotMade => {
             format!(
                 "{with}, Tanist would have done nothing about this silence, because {broker} \
-                 answered again after {silent}."
+                 responded again after {silent}."
             )
         }
         TimeoutEffect::Unknown | TimeoutEffect::NotReplayed => format!(
             "it is not known what Tanist would have done {with}. The records show that {broker} \
-             was silent for {silent}, but not when it answered again."
+             was silent for {silent}, but not when it responded again."
         ),
     }
 }

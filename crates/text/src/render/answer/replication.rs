@@ -183,8 +183,8 @@ fn partitions_summary(counts: &PartitionCounts) -> String {
             counts.offline,
             verb(
                 counts.offline,
-                "has no leader that answers",
-                "have no leader that answers",
+                "has no leader that responds",
+                "have no leader that responds",
             ),
         ),
         (

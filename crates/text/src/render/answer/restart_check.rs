@@ -21,7 +21,7 @@ pub(crate) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
     let broker = view.broker;
     if view.may_restart {
         let why: Text = match (view.is_down, view.relieved.is_empty()) {
-            (true, _) => ". It does not answer: start it, or restart it if it hangs.".into(),
+            (true, _) => ". It does not respond: start it, or restart it if it hangs.".into(),
             (false, true) if view.impacts.is_empty() => Text::default(),
             (false, true) => {
                 let first = Text::join(view.impacts.iter().map(impact_without_time), " ");

@@ -217,7 +217,7 @@ pub(crate) fn has_current_metadata(view: &StatusView) -> bool {
             .any(|probe| probe.probe == ProbeKind::Metadata)
 }
 
-/// Returns the brokers that lead partitions without a proof that they answer, or with a reason for
+/// Returns the brokers that lead partitions without a proof that they respond, or with a reason for
 /// doubt. That Tanist has found no failure is no such proof.
 pub(crate) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
     view.brokers
@@ -228,8 +228,8 @@ pub(crate) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
         .collect()
 }
 
-/// Returns whether more nodes get answers from a broker than fail to reach it. A node does not count
-/// if its report is old, or if it still waits for an answer.
+/// Returns whether more nodes get responses from a broker than fail to reach it. A node does not
+/// count if its report is old, or if it still waits for a response.
 fn is_reached_now(broker: &BrokerView, view: &StatusView) -> bool {
     let current = broker
         .observations
@@ -237,14 +237,14 @@ fn is_reached_now(broker: &BrokerView, view: &StatusView) -> bool {
         .filter(|(node, _)| !view.missing.contains(&MissingData::Report(**node)))
         .map(|(_, seen)| seen.reachability);
     let failed = current.clone().filter(|seen| seen.is_unreachable());
-    let answered =
+    let responded =
         current.filter(|seen| matches!(seen, Reachability::Reachable | Reachability::Recovering));
 
-    answered.count() > failed.count()
+    responded.count() > failed.count()
 }
 
 /// Returns the silent brokers for which clients may still wait. New leaders do not free a client:
-/// it keeps a request until the connection answers, closes or times out.
+/// it keeps a request until the connection responds, closes or times out.
 pub(crate) fn awaited_brokers(view: &StatusView) -> Vec<BrokerId> {
     view.brokers
         .iter()
@@ -345,7 +345,7 @@ pub(crate) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
         lines.push(match cut_off_from(view) {
             Some(others) => text!(
                 "{cannot_act_here}: {} cannot reach {others}. Ask one of them. If they do not \
-                 answer either, start them, or check the network between the nodes.",
+                 respond either, start them, or check the network between the nodes.",
                 view.node
             ),
             None if view.is_single_node() => {
@@ -432,10 +432,10 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         ..
     } = incident;
 
-    let answers = view
+    let responds = view
         .brokers
         .iter()
-        .any(|listed| listed.id == *broker && listed.answers());
+        .any(|listed| listed.id == *broker && listed.responds());
     let awaits_replicas = matches!(
         state,
         Some(IncidentState::NoAction(Inaction::NoPlan(
@@ -443,7 +443,7 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         )))
     );
     let text: Text = match (state, failback) {
-        // It has answered all the time, and only a failback shows whether it works again.
+        // It has responded all the time, and only a failback shows whether it works again.
         (
             None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }),
             Some(failback),
@@ -455,9 +455,11 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
             )
         }
         (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None)
-            if kind.has_stopped() && answers =>
+            if kind.has_stopped() && responds =>
         {
-            text!("{broker} answers again; this incident ends when it has been healthy for a while")
+            text!(
+                "{broker} responds again; this incident ends when it has been healthy for a while"
+            )
         }
         (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None)
             if *kind == FindingKind::SlowFollower && incident.seems_recovered =>
@@ -547,9 +549,9 @@ pub(crate) fn failback_time(failback: &FailbackView) -> String {
             format!("if it passes a trial with one partition, which is due in {remaining}")
         }
         _ if failback.remaining.is_zero() => "as soon as it can".to_owned(),
-        Some(FailbackDelay::AnsweredLate) => {
+        Some(FailbackDelay::RespondedLate) => {
             format!(
-                "in {remaining}: it answered late, so the {stable_time} for which it must be \
+                "in {remaining}: it responded late, so the {stable_time} for which it must be \
                  healthy began again"
             )
         }

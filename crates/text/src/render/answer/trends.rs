@@ -13,7 +13,7 @@ pub fn title(measure: Measure) -> &'static str {
         Measure::LagSeconds => "Lag",
         Measure::UnreadRecords => "Unread records",
         Measure::BytesPerSecond => "Traffic from producers",
-        Measure::AnswerMicroseconds => "Answer time",
+        Measure::ResponseMicroseconds => "Response time",
         Measure::Leaders => "Partitions that it leads",
         Measure::ReplicaLagSeconds => "Lag of its slowest replica",
     }
@@ -29,7 +29,7 @@ pub fn value_text(measure: Measure, value: Option<u32>) -> String {
         Measure::UnreadRecords | Measure::Leaders => value.to_string(),
         Measure::BytesPerSecond if value < 1000 => format!("{value} B/s"),
         Measure::BytesPerSecond => format!("{}/s", bytes_text(value)),
-        Measure::AnswerMicroseconds => precise_duration_text(Duration::from_micros(value)),
+        Measure::ResponseMicroseconds => precise_duration_text(Duration::from_micros(value)),
     }
 }
 

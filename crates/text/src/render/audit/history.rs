@@ -471,7 +471,7 @@ pub(crate) fn verification(found: &AuditVerification, style: Style) -> Text {
             (Some((RecordIndex(0), _)), _) => "no record yet".to_owned(),
             (Some((index, head)), _) => format!("record {index}, hash {}", head.short()),
             (None, HeadSource::Checkpoint) => {
-                "NOT compared, because the disk does not answer".to_owned()
+                "NOT compared, because the disk does not respond".to_owned()
             }
             (None, HeadSource::Committed) => "no record since the node started".to_owned(),
             (None, HeadSource::Peer(_) | HeadSource::Given) => {

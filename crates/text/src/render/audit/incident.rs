@@ -73,7 +73,7 @@ pub struct IncidentStory {
 /// One line in the timeline of a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stage {
-    /// Time since Tanist's leader first missed an answer of the broker.
+    /// Time since Tanist's leader first missed a response from the broker.
     pub after: Duration,
     /// For whom the failover waited before this stage.
     pub waited_for: WaitedFor,
@@ -327,7 +327,7 @@ fn stages(outcome: &Outcome, finding: &Finding, silence: Option<Duration>) -> Ve
             }
             FailoverStage::Suspected => (
                 "Suspected",
-                format!("Tanist's leader misses an answer of {broker}."),
+                format!("Tanist's leader misses a response from {broker}."),
             ),
             FailoverStage::Confirmed => (
                 CONFIRMED,
@@ -338,13 +338,13 @@ fn stages(outcome: &Outcome, finding: &Finding, silence: Option<Duration>) -> Ve
                 ("Sent", "Tanist asks Kafka for smaller ISRs.".to_owned())
             }
             FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
-            FailoverStage::Answered(_) => ("Accepted", "Kafka has made the change.".to_owned()),
+            FailoverStage::Responded(_) => ("Accepted", "Kafka has made the change.".to_owned()),
             FailoverStage::Verified => ("Verified", "Two brokers show the result.".to_owned()),
             FailoverStage::VerifiedByOne => ("Verified", "One broker shows the result.".to_owned()),
         };
 
         let waits_for_kafka =
-            is_confirmed(entry) || matches!(entry.stage, FailoverStage::Answered(_));
+            is_confirmed(entry) || matches!(entry.stage, FailoverStage::Responded(_));
         let waited_for = if waits_for_kafka {
             WaitedFor::Kafka
         } else {
@@ -358,13 +358,13 @@ fn stages(outcome: &Outcome, finding: &Finding, silence: Option<Duration>) -> Ve
         }
     };
 
-    let last_answer = Stage {
+    let last_response = Stage {
         after: Duration::ZERO,
         waited_for: WaitedFor::Tanist,
         name: "Silent",
-        text: format!("{broker} answers for the last time."),
+        text: format!("{broker} responds for the last time."),
     };
-    let before = (!silence.is_zero()).then_some(last_answer);
+    let before = (!silence.is_zero()).then_some(last_response);
     before
         .into_iter()
         .chain(entries.iter().take(count).map(stage))
@@ -398,7 +398,7 @@ fn votes(finding: &Finding) -> Vec<VoteText> {
     let vote = |(node, cast): (&NodeId, &tanist_model::failover::finding::Vote)| {
         let seen = cast
             .reachability
-            .map_or("no answer", sentences::reachability);
+            .map_or("no response", sentences::reachability);
         VoteText {
             node: *node,
             reachability: cast.reachability,
@@ -699,7 +699,7 @@ pub fn consumer_groups(view: &GroupsView) -> String {
 
     if !silent_brokers.is_empty() {
         text.push_str(&format!(
-            " (perhaps more, because {} did not answer)",
+            " (perhaps more, because {} did not respond)",
             join_and(silent_brokers)
         ));
     }
@@ -842,7 +842,7 @@ pub fn incident_markdown(story: &IncidentStory) -> String {
     push_section(
         &mut text,
         "How the nodes voted",
-        &["Node", "Answer of the broker", "Vote"],
+        &["Node", "Response from the broker", "Vote"],
         story.votes.iter().map(vote).collect(),
     );
 

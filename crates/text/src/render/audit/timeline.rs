@@ -142,11 +142,11 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
         }
         FailoverStage::Committed => "two nodes have stored the plan".to_owned(),
         FailoverStage::Sent(number) => format!("step {number} sent{}", action(number)),
-        FailoverStage::Answered(_) if isolates => "the command has ended".to_owned(),
-        FailoverStage::Answered(number) => format!("step {number} answered by Kafka"),
+        FailoverStage::Responded(_) if isolates => "the command has ended".to_owned(),
+        FailoverStage::Responded(number) => format!("Kafka responded to step {number}"),
         FailoverStage::Verified => "two brokers show the result".to_owned(),
         FailoverStage::VerifiedByOne => {
-            "one broker shows the result; no second broker answered in time".to_owned()
+            "one broker shows the result; no second broker responded in time".to_owned()
         }
     }
 }

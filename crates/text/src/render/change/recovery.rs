@@ -138,7 +138,7 @@ fn start_first(all: &[&PartitionRecovery]) -> Text {
     let mut silent: BTreeSet<BrokerId> = BTreeSet::new();
     for recovery in all {
         for (broker, why) in &recovery.missing {
-            if *why == MissingCopy::NoAnswer {
+            if *why == MissingCopy::NoResponse {
                 silent.insert(*broker);
             } else if recovery.awaited.contains(broker) || recovery.awaited.is_empty() {
                 awaited.insert(*broker);
@@ -288,8 +288,8 @@ fn missing_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     let mut lines = Vec::new();
     for (reason, state) in [
         (
-            MissingCopy::NoAnswer,
-            "does not answer or has a failed disk",
+            MissingCopy::NoResponse,
+            "does not respond or has a failed disk",
         ),
         (MissingCopy::Down, "is down"),
         (MissingCopy::Unregistered, "is not registered"),
@@ -358,7 +358,7 @@ fn next_replica_warning(all: &[&PartitionRecovery]) -> Option<Text> {
         } else if recovery
             .missing
             .values()
-            .any(|why| *why == MissingCopy::NoAnswer)
+            .any(|why| *why == MissingCopy::NoResponse)
         {
             losses.push(Loss::Unknown);
         }
@@ -482,7 +482,7 @@ pub(crate) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
         let partitions = named_partitions(partitions);
         lines.push(match obstacle {
             RecoveryObstacle::NoCopy => text!(
-                "No replica of {partitions} answers. Start a broker that has one, with its old \
+                "No replica of {partitions} responds. Start a broker that has one, with its old \
                  disks: see `{}`.",
                 actions::partitions(Some(PartitionProblem::Offline))
             ),
@@ -811,7 +811,7 @@ mod tests {
             refusal_text(&ChangeRefusal::CannotRecover(unrecovered)).plain()
         });
         expect![[r#"
-            No replica of orders-0 answers. Start a broker that has one, with its old disks: see `tanist partitions --offline`.
+            No replica of orders-0 responds. Start a broker that has one, with its old disks: see `tanist partitions --offline`.
             Tanist may not read the leader epochs of orders-0, so it cannot tell which copy is the best. Give Tanist's Kafka user the right Read on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
             Tanist has not read the copy of orders-0 on b3 yet. Try again in a few seconds. If this lasts, restart b3.
             A reassignment is still adding the best copy of orders-0, so Tanist does not elect it. Do not cancel the reassignment, because Kafka then deletes this copy. Start the other replicas with their old disks: see `tanist partitions --offline`.

@@ -119,7 +119,7 @@ pub fn restart_next(next: &RestartNext) -> Option<Text> {
             text!(" until all replicas on {} are in sync.", join_and(brokers))
         }
         RestartNext::WaitForControllers(silent) if silent.is_empty() => {
-            " for an answer from Kafka's controller.".into()
+            " for a response from Kafka's controller.".into()
         }
         RestartNext::WaitForControllers(silent) => {
             text!(

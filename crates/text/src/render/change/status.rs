@@ -359,7 +359,8 @@ pub(crate) fn why_stopped(status: &ChangeStatus) -> Text {
             text!("Kafka refused step {step}: {}", escape(message))
         }
         ChangeStatus::Failed { step, refusal, .. } => {
-            let why = refusal.map_or_else(|| "Kafka did not answer".to_owned(), sentences::refusal);
+            let why =
+                refusal.map_or_else(|| "Kafka did not respond".to_owned(), sentences::refusal);
             text!("step {step} failed: {why}")
         }
         _ => Text::default(),

@@ -319,7 +319,7 @@ fn drawback_text(drawback: Drawback) -> String {
         }
         Drawback::FailingRack => "is in a rack in which several brokers were failing",
         Drawback::UnknownLogEndOffset => "had no log end offset from the present leader epoch",
-        Drawback::Slow => "answered slowly",
+        Drawback::Slow => "responded slowly",
         Drawback::AlsoSuspected => "was suspected too, and comes later in the replica list",
         Drawback::FailedRecently => "had failed recently",
         Drawback::RackOfFailedBroker => "is in the rack of the failed broker",
@@ -342,7 +342,7 @@ fn worse_parts(loser: &Score, winner: &Score) -> String {
         parts.push("work as a coordinator");
     }
     if loser.health_permille > winner.health_permille {
-        parts.push("late answers");
+        parts.push("late responses");
     }
     join_and(parts)
 }

@@ -34,7 +34,7 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
     match why {
         NoFastFailover::SwitchedOff => "act.fast_failover is \"never\"",
         NoFastFailover::UntestedRelease => "fast failovers are not tested on this Kafka release",
-        NoFastFailover::Unanswered => "Kafka has not answered an earlier failover",
+        NoFastFailover::NoResponse => "Kafka has not responded to an earlier failover",
         NoFastFailover::Reassigning => "a reassignment is in progress",
         NoFastFailover::ReplicaRefused => "a broker is cordoned or not registered",
         NoFastFailover::ReplicaOutOfSync => "another replica is out of sync",
@@ -164,8 +164,8 @@ pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
 pub fn request_end(partitions: usize, why: RequestEnd) -> String {
     let failover = format!("the failover of {}", count_text(partitions, "partition"));
     match why {
-        RequestEnd::Answered => {
-            format!("Kafka has answered {failover}, and removes no replica now")
+        RequestEnd::Responded => {
+            format!("Kafka has responded to {failover}, and removes no replica now")
         }
         RequestEnd::NoLongerHeld => format!("no broker can hold {failover} any more"),
         RequestEnd::GivenUp => format!(

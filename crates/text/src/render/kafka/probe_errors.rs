@@ -30,10 +30,10 @@ pub(crate) fn probe_error_lines(
             .map(|failed| probe_subject(failed.probe))
             .collect();
         let brokers: BTreeSet<_> = probes.iter().filter_map(|failed| failed.broker).collect();
-        let cluster_answers = probes
+        let cluster_responds = probes
             .iter()
             .all(|failed| failed.broker.is_some() && failed.probe != ProbeKind::Metadata);
-        let remedy = if why == ProbeError::NoAnswer && cluster_answers {
+        let remedy = if why == ProbeError::NoResponse && cluster_responds {
             format!("check {}", join_and(&brokers))
         } else {
             remedy(why, cluster)
@@ -142,11 +142,11 @@ pub(crate) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
                  \"Kafka was recreated\" in docs/guides/troubleshooting.md"
             )
         }
-        ProbeError::NoAnswer => {
+        ProbeError::NoResponse => {
             "check that Kafka is running, and that this node can reach its addresses".to_owned()
         }
         ProbeError::Stale => {
-            "the answer came too late: check the network if this continues".to_owned()
+            "the response came too late: check the network if this continues".to_owned()
         }
         ProbeError::Unsupported => "update Kafka to version 3.9 or later".to_owned(),
     }
@@ -160,10 +160,10 @@ pub(crate) fn probe_error_name(why: ProbeError) -> &'static str {
         ProbeError::ClosedEarly => "accepted and closed",
         ProbeError::NoRoute => "no route",
         ProbeError::Local => "local error",
-        ProbeError::Malformed => "unreadable answer",
+        ProbeError::Malformed => "unreadable response",
         ProbeError::WrongCluster => "different cluster",
-        ProbeError::NoAnswer => "no answer",
-        ProbeError::Stale => "answer too old",
+        ProbeError::NoResponse => "no response",
+        ProbeError::Stale => "response too old",
         ProbeError::Unsupported => "unsupported version",
     }
 }

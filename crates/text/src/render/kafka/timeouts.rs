@@ -31,7 +31,7 @@ const BROKERS_GAIN: &str = "In trials with the clients' settings above, writes t
     about 4 s instead of 13 s.";
 
 const BROKERS_PRICE: &str = "Each broker needs a restart. Brokers repeat requests that a slow \
-    controller does not answer in time, also those of Tanist. A fast failover that runs \
+    controller does not respond in time, also those of Tanist. A fast failover that runs \
     late can cost a replica, if a second one falls out of sync meanwhile.";
 
 const BACKOFF_GAIN: &str = "The shorter backoff also helps after a crash. With the default, a \
@@ -94,8 +94,8 @@ fn broker_advice(timeouts: &[BrokerTimeout], style: Style) -> Text {
     }
 
     if timeouts.iter().any(|timeout| !timeout.unknown.is_empty()) {
-        let needs = "To read a value, Tanist needs an answer from that broker, and DescribeConfigs \
-                     on the cluster.";
+        let needs = "To read a value, Tanist needs a response from that broker, and \
+                     DescribeConfigs on the cluster.";
         rows.push(("now", needs.into()));
     }
     rows.push(("gain", BROKERS_GAIN.into()));

@@ -67,7 +67,7 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         }
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
-        Ineligible::GrayFailure => "it answered, but did not do its work",
+        Ineligible::GrayFailure => "it responded, but did not do its work",
         Ineligible::Suspected => {
             "it had failed as a leader, and nothing had shown that it was repaired"
         }

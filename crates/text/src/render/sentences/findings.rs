@@ -118,7 +118,7 @@ pub fn vote(node: NodeId, vote: &Vote) -> String {
         }
         Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
         Ballot::Reachable => "reachable".to_owned(),
-        Ballot::Undecided => format!("undecided ({})", seen.unwrap_or("no clear answer")),
+        Ballot::Undecided => format!("undecided ({})", seen.unwrap_or("no clear response")),
         Ballot::Unavailable(why) => format!("cannot check it, {}", probe_error_name(why)),
         Ballot::Abstained => {
             return format!("{node} abstained because its own health score is too high");
@@ -153,7 +153,7 @@ pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
         .any(|seen| seen.is_certain);
     Some(match finding.kind {
         FindingKind::DiskStalled => {
-            "it answers and reaches the controllers, but none of its logs grows"
+            "it responds and reaches the controllers, but none of its logs grows"
         }
         FindingKind::FollowersCutOff if is_certain => {
             "its high watermarks stand still, and its followers do copy from other leaders"

@@ -330,7 +330,7 @@ fn nothing_to_do(kind: FindingKind) -> Text {
         }
         kind if kind.is_gray() => "too few nodes see signs of the failure now".into(),
         // The finding stays until the broker is healthy, but Tanist only acts while the broker is
-        // unreachable. Votes can also end without an answer from the broker.
+        // unreachable. Votes can also end without a response from the broker.
         _ => "the failure is no longer confirmed, and Tanist waits until the broker is healthy"
             .into(),
     }
@@ -365,7 +365,7 @@ fn restore_obstacle(obstacle: &RestoreObstacle, partitions: &str) -> String {
 
 pub(in crate::render) fn brokers_too_slow() -> String {
     format!(
-        "the surviving brokers need more than {} to answer, so the plan would expire: check \
+        "the surviving brokers need more than {} to respond, so the plan would expire: check \
          their load, the network, and request quotas for Tanist's user or the client ID tanist",
         duration_text(ROUND_TRIP_MAX)
     )

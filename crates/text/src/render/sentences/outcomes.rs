@@ -29,9 +29,9 @@ pub(in crate::render) fn step_status(status: &StepStatus, names: &TopicNames) ->
         }
         StepStatus::NotSent(why) => format!("not sent: {}", not_sent(*why)),
         StepStatus::Refused(why) => format!("refused: {}", refusal(*why)),
-        StepStatus::Unanswered => "sent, but no answer came".to_owned(),
+        StepStatus::NoResponse => "sent, but no response came".to_owned(),
         StepStatus::NotConfirmed => {
-            "sent and answered, but Kafka's metadata does not show the change".to_owned()
+            "sent, and Kafka responded, but its metadata does not show the change".to_owned()
         }
         StepStatus::DryRun => "not sent because the mode is observe".to_owned(),
     }
@@ -64,7 +64,7 @@ pub fn refusal(why: StepRefusal) -> String {
             let name = ResponseError::try_from_code(code)
                 .map(|error| format!(" ({error})"))
                 .unwrap_or_default();
-            format!("Kafka answered with error {code}{name}")
+            format!("Kafka responded with error {code}{name}")
         }
     }
 }
@@ -81,7 +81,7 @@ pub fn not_sent(why: NotSentReason) -> &'static str {
         NotSentReason::Paused => "Tanist had been paused",
         NotSentReason::EarlierStepFailed => "an earlier step had failed",
         NotSentReason::BrokerMayBeAlive => {
-            "Tanist could not check whether the broker answers again: see the log of its leader"
+            "Tanist could not check whether the broker responds again: see the log of its leader"
         }
     }
 }

@@ -485,11 +485,11 @@ fn alert_without_an_incident_names_the_partitions() {
         &cluster(
             &AffectedPartitions::default(),
             &StuckFollowers::default(),
-            Some(ProbeError::NoAnswer),
+            Some(ProbeError::NoResponse),
             &metadata(),
         ),
         &expect![[r#"
-        no Kafka broker answers
+        no Kafka broker responds
         - Check whether the brokers run, and whether the Tanist nodes can reach them: tanist status
     "#]],
     );

@@ -61,7 +61,7 @@ fn partitions_show_problem_and_replicas_that_are_behind() {
     shows(
         &OperatorResponse::Partitions(Box::new(partitions())),
         expect![[r#"
-            60 partitions: 1 has no leader that answers, 1 refuses acks=all writes, 3 are under-replicated and 2 have a
+            60 partitions: 1 has no leader that responds, 1 refuses acks=all writes, 3 are under-replicated and 2 have a
               lagging replica
             Start any broker that is down with its disks if you can. Otherwise, recover first (`tanist recover --all`),
               and replace brokers or disks only afterwards.
@@ -303,7 +303,7 @@ fn restart_check_names_what_speaks_against_it() {
     shows(
         &yes(true, TopicCounts::new()),
         expect![[r#"
-            yes, b2 may be restarted now. It does not answer: start it, or restart it if it hangs.
+            yes, b2 may be restarted now. It does not respond: start it, or restart it if it hangs.
         "#]],
     );
     shows(

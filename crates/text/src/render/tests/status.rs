@@ -152,7 +152,7 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
         plans: vec![],
         alerts: vec![],
         missing: BTreeSet::new(),
-        problems: vec!["Kafka answers with another cluster's id: set node.cluster".to_owned()],
+        problems: vec!["Kafka responds with another cluster's id: set node.cluster".to_owned()],
         ..status()
     };
 
@@ -167,7 +167,7 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
               `tanist node resume --config FILE` does this.
 
             Problems of this node
-              Kafka answers with another cluster's id: set node.cluster
+              Kafka responds with another cluster's id: set node.cluster
 
             cluster unknown, active controller unknown, mode auto, policy 0c0c0c0c0c0c, term 7, 12 records in the audit
               log
@@ -201,9 +201,12 @@ fn status_says_how_to_get_missing_data() {
             one(ProbeError::Denied, ProbeKind::Offsets, Some(1)),
             one(ProbeError::Denied, ProbeKind::LogDirs, Some(2)),
             one(ProbeError::WrongCluster, ProbeKind::Metadata, None),
-            one(ProbeError::NoAnswer, ProbeKind::Quorum, None),
+            one(ProbeError::NoResponse, ProbeKind::Quorum, None),
         ]),
-        missing: BTreeSet::from([MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer)]),
+        missing: BTreeSet::from([MissingData::Probe(
+            ProbeKind::Quorum,
+            ProbeError::NoResponse,
+        )]),
         incidents: vec![],
         plans: vec![],
         alerts: vec![],
@@ -219,11 +222,11 @@ fn status_says_how_to_get_missing_data() {
             `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights
           the cluster metadata (different cluster): this node belongs to cluster MkU3OEVBNTcwNTJENDM2Qg: correct its
             bootstrap servers, or follow "Kafka was recreated" in docs/guides/troubleshooting.md
-          the active controller and the metadata lag (no answer): check that Kafka is running, and that this node can
+          the active controller and the metadata lag (no response): check that Kafka is running, and that this node can
             reach its addresses
 
         Data that this node lacks
-          the active controller and the metadata lag (no answer)
+          the active controller and the metadata lag (no response)
     "#]]
     .assert_eq(told);
 }

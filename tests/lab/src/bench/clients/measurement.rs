@@ -34,7 +34,7 @@ pub(super) struct Measurement {
     pub(super) pauses: Pauses,
     /// `None` unless the fault has probed partitions.
     pub(super) new_connections: Option<NewConnections>,
-    /// What Tanist has found, in this order. `None` without Tanist, or if its node did not answer.
+    /// What Tanist has found, in this order. `None` without Tanist, or if its node did not respond.
     pub(super) findings: Option<Vec<(BrokerId, FindingKind)>>,
     /// `None` if no record shows a request of Tanist that Kafka has applied.
     pub(super) request: Option<RequestTimes>,

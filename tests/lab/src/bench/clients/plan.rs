@@ -74,7 +74,7 @@ pub(super) enum BrokerFault {
     DiskFreezeCrowded,
     #[strum(to_string = "clients cannot reach a broker")]
     ClientFreeze,
-    #[strum(to_string = "a broker answers after 0.6 s")]
+    #[strum(to_string = "a broker responds after 0.6 s")]
     ClientDelay,
     #[strum(to_string = "a broker crashes beside 150 partitions")]
     #[value(name = "kill-among-150")]

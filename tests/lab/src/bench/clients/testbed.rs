@@ -257,7 +257,7 @@ impl BenchTestbed {
         let pauses = pauses?;
         let other_work_percent = CpuTicks::read()?.other_work_percent_since(ticks);
 
-        // A run in which Tanist no longer answers must count too.
+        // A run in which Tanist no longer responds must count too.
         let records = match &trio {
             Some(trio) => audit_records::list_since(trio, next_host(host).0, 0)
                 .await

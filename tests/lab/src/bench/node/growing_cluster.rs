@@ -188,7 +188,7 @@ impl GrowingCluster {
             let listener = Listener::Tanist(NodeId(node.into()));
             for broker in cluster.brokers() {
                 counters.requests += cluster.broker_request_count(broker, listener).unwrap_or(0);
-                counters.read_bytes += cluster.broker_answer_bytes(broker, listener).unwrap_or(0);
+                counters.read_bytes += cluster.broker_response_bytes(broker, listener).unwrap_or(0);
             }
             all.push(counters);
         }

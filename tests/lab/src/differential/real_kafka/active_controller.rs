@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time;
 
 use super::batch_runner::POLL_INTERVAL;
-use super::probe::ANSWER_TIMEOUT;
+use super::probe::RESPONSE_TIMEOUT;
 use crate::admin;
 use crate::cluster::Cluster;
 use crate::differential::ControllerLocation;
@@ -55,8 +55,8 @@ pub(super) async fn find_active_controller(
         let mut requests: FuturesUnordered<_> = others
             .map(|(id, address)| ask_if_active(id, address))
             .collect();
-        while let Some(answer) = requests.next().await {
-            if let Some(active) = answer {
+        while let Some(response) = requests.next().await {
+            if let Some(active) = response {
                 return Ok(active);
             }
         }
@@ -74,11 +74,14 @@ async fn ask_if_active(
 ) -> Option<(ControllerId, Connection)> {
     let request = async {
         let controller = admin::connect(address).await.ok()?;
-        let quorum = controller.quorum(ANSWER_TIMEOUT).await.ok()?.body;
+        let quorum = controller.quorum(RESPONSE_TIMEOUT).await.ok()?.body;
         // A newly elected controller executes no requests until it knows the high watermark.
         quorum.high_watermark.map(|_| (id, controller))
     };
-    time::timeout(ANSWER_TIMEOUT, request).await.ok().flatten()
+    time::timeout(RESPONSE_TIMEOUT, request)
+        .await
+        .ok()
+        .flatten()
 }
 
 /// Restarts the active controller until one of the `wanted` controllers is active, because an
@@ -95,10 +98,10 @@ pub(super) async fn activate(
         }
 
         if restarts == RESTARTS_MAX {
-            let answer = format!("other controllers have won {RESTARTS_MAX} elections");
+            let response = format!("other controllers have won {RESTARTS_MAX} elections");
             return Err(LabError::Kafka {
                 action: format!("make a controller active: {wanted:?}"),
-                answer,
+                response,
             });
         }
 

@@ -136,7 +136,7 @@ impl BatchRunner {
         if !remaining.is_empty() {
             let failed = |error: WireError| LabError::Kafka {
                 action: "delete topics".to_owned(),
-                answer: error_chain(&error),
+                response: error_chain(&error),
             };
             self.controller
                 .delete_topics(&remaining, CALL_TIMEOUT)
@@ -190,9 +190,9 @@ impl BatchRun<'_> {
     }
 
     async fn create_topics(&mut self, topics: &[CellTopic]) -> Result<(), LabError> {
-        let failed = |answer: String| LabError::Kafka {
+        let failed = |response: String| LabError::Kafka {
             action: "create topics".to_owned(),
-            answer,
+            response,
         };
         let mut new_topics = Vec::new();
         for topic in topics {
@@ -206,12 +206,12 @@ impl BatchRun<'_> {
             });
         }
 
-        let answer = self
+        let response = self
             .runner
             .controller
             .create_topics(&new_topics, CALL_TIMEOUT)
             .await;
-        let outcomes = answer.map_err(|error| failed(error_chain(&error)))?.body;
+        let outcomes = response.map_err(|error| failed(error_chain(&error)))?.body;
         if let Some(refused) = outcomes.iter().find(|outcome| outcome.error.is_some()) {
             return Err(failed(format!("{refused:?}")));
         }
@@ -240,11 +240,11 @@ impl BatchRun<'_> {
             .into_iter()
             .map(|address| async move {
                 let connection = admin::connect(address).await.ok()?;
-                let answer = connection
+                let response = connection
                     .metadata(TopicFilter::Named(names), CALL_TIMEOUT)
                     .await
                     .ok()?;
-                let in_sync = answer.body.topics.iter().all(|topic| {
+                let in_sync = response.body.topics.iter().all(|topic| {
                     topic.error.is_none()
                         && !topic.partitions.is_empty()
                         && topic.partitions.iter().all(admin::is_fully_in_sync)
@@ -291,9 +291,9 @@ impl BatchRun<'_> {
         value: &Bytes,
         acks: Acks,
     ) -> Result<(), LabError> {
-        let failed = |answer: String| LabError::Kafka {
+        let failed = |response: String| LabError::Kafka {
             action: format!("write to {leader}"),
-            answer,
+            response,
         };
         let address = self
             .runner
@@ -308,8 +308,8 @@ impl BatchRun<'_> {
         loop {
             let record = |name: String| (TopicPartition::new(name, 0), value.clone());
             let records: Vec<(TopicPartition, Bytes)> = names.into_iter().map(record).collect();
-            let answer = connection.produce(&records, acks, CALL_TIMEOUT).await;
-            let appended = answer.map_err(|error| failed(error_chain(&error)))?.body;
+            let response = connection.produce(&records, acks, CALL_TIMEOUT).await;
+            let appended = response.map_err(|error| failed(error_chain(&error)))?.body;
             let refused: Vec<_> = appended
                 .into_iter()
                 .filter(|result| result.offset.is_err())
@@ -336,11 +336,11 @@ impl BatchRun<'_> {
             cells.iter().copied().map(Some).collect()
         };
         for cell in cells {
-            let answer = self.send(cell, request).await;
-            if answer != "ok" {
+            let response = self.send(cell, request).await;
+            if response != "ok" {
                 return Err(LabError::Kafka {
                     action: format!("prepare {:?}: {request:?}", self.batch.state),
-                    answer,
+                    response,
                 });
             }
         }
@@ -349,9 +349,9 @@ impl BatchRun<'_> {
     }
 
     async fn act(&mut self, cells: &[Action], request: &ScriptRequest) {
-        let answer = self.send(cells.first().copied(), request).await;
+        let response = self.send(cells.first().copied(), request).await;
         for cell in cells {
-            self.recorder.add_answer(*cell, answer.clone());
+            self.recorder.add_response(*cell, response.clone());
         }
     }
 
@@ -492,12 +492,12 @@ impl BatchRun<'_> {
     }
 
     async fn read_reassignments(&self, reading: &mut Reading) {
-        let Ok(answer) = self.runner.controller.reassignments(CALL_TIMEOUT).await else {
+        let Ok(response) = self.runner.controller.reassignments(CALL_TIMEOUT).await else {
             return;
         };
 
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
-        for reassignment in answer.body {
+        for reassignment in response.body {
             let cell = self
                 .names
                 .iter()

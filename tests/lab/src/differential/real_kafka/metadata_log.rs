@@ -46,11 +46,11 @@ impl MetadataLog {
     pub(super) async fn catch_up(&mut self, controller: &Connection) -> Result<(), LabError> {
         let failed = |error: WireError| LabError::Kafka {
             action: "read the metadata log".to_owned(),
-            answer: error_chain(&error),
+            response: error_chain(&error),
         };
         let invalid = |error: &dyn std::error::Error| LabError::Kafka {
             action: "decode the metadata log".to_owned(),
-            answer: error_chain(error),
+            response: error_chain(error),
         };
         let quorum = controller.quorum(CALL_TIMEOUT).await.map_err(failed)?.body;
         let high_watermark = quorum.high_watermark.unwrap_or_default();
@@ -74,13 +74,13 @@ impl MetadataLog {
                 .body;
             if fetched.error.is_some() || fetched.snapshot.is_some() || fetched.diverging.is_some()
             {
-                let answer = format!(
+                let response = format!(
                     "{:?} {:?} {:?}",
                     fetched.error, fetched.snapshot, fetched.diverging
                 );
                 return Err(LabError::Kafka {
                     action: "read the metadata log from its beginning".to_owned(),
-                    answer,
+                    response,
                 });
             }
 

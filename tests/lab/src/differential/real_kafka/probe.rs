@@ -19,8 +19,8 @@ use tanist_kafka_client::wire::{
 };
 use tanist_model::basics::ids::BrokerId;
 
-/// A healthy broker answers within milliseconds.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
+/// A healthy broker responds within milliseconds.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 /// Longer than a follower's fetch backoff of 1 s, so that every follower that can replicate has
 /// done so.
 const REPLICATION_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -63,16 +63,16 @@ pub(super) async fn probe_cluster(
         query_log_end_offsets(cluster, names, broker)
     })
     .await;
-    for (broker, answer) in views {
+    for (broker, response) in views {
         reading.listed_brokers.insert(
             broker,
-            answer
+            response
                 .as_ref()
-                .map(|answer| answer.0.clone())
+                .map(|response| response.0.clone())
                 .map_err(Clone::clone),
         );
         for cell in names.keys() {
-            let view = match &answer {
+            let view = match &response {
                 Ok((_, views)) => views.get(cell).cloned().unwrap_or(Err(ReadError::TimedOut)),
                 Err(error) => Err(error.clone()),
             };
@@ -101,11 +101,11 @@ async fn ask_each<F: Future>(
     brokers: &[BrokerId],
     ask: impl Fn(BrokerId) -> F,
 ) -> Vec<(BrokerId, F::Output)> {
-    let answers = futures::future::join_all(brokers.iter().copied().map(ask)).await;
-    brokers.iter().copied().zip(answers).collect()
+    let responses = futures::future::join_all(brokers.iter().copied().map(ask)).await;
+    brokers.iter().copied().zip(responses).collect()
 }
 
-type MetadataAnswer = Result<
+type MetadataResult = Result<
     (
         BTreeSet<BrokerId>,
         BTreeMap<Action, Result<ReportedPartition, ReadError>>,
@@ -113,27 +113,27 @@ type MetadataAnswer = Result<
     ReadError,
 >;
 
-async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> MetadataAnswer {
+async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> MetadataResult {
     let connection = open(cluster, broker).await?;
     let wanted: Vec<String> = names.values().cloned().collect();
-    let answer = connection
-        .metadata(TopicFilter::Named(&wanted), ANSWER_TIMEOUT)
+    let response = connection
+        .metadata(TopicFilter::Named(&wanted), RESPONSE_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
-    let listed = answer
+    let listed = response
         .body
         .brokers
         .iter()
         .map(|broker| BrokerId(broker.id))
         .collect();
 
-    let topics: BTreeMap<&str, &TopicView> = answer
+    let topics: BTreeMap<&str, &TopicView> = response
         .body
         .topics
         .iter()
         .map(|topic| (topic.name.as_str(), topic))
         .collect();
-    let answer = names.iter().map(|(cell, name)| {
+    let response = names.iter().map(|(cell, name)| {
         (
             *cell,
             topics
@@ -142,7 +142,7 @@ async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId)
         )
     });
 
-    Ok((listed, answer.collect()))
+    Ok((listed, response.collect()))
 }
 
 fn partition_view(topic: &&TopicView) -> Result<ReportedPartition, ReadError> {
@@ -179,12 +179,12 @@ async fn produce_to(
         )
     };
     let records: Vec<_> = names.values().map(record).collect();
-    let answer = connection
+    let response = connection
         .produce_waiting(&records, acks, REPLICATION_TIMEOUT, PRODUCE_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
 
-    Ok(answer
+    Ok(response
         .body
         .into_iter()
         .map(|sent| (sent.partition.topic, sent.offset.map(drop).map_err(refusal)))
@@ -201,36 +201,36 @@ async fn query_log_end_offsets(
         .values()
         .map(|name| TopicPartition::new(name.clone(), 0))
         .collect();
-    let answer = connection
-        .end_offsets(&wanted, ReplicaSide::OwnLog, ANSWER_TIMEOUT)
+    let response = connection
+        .end_offsets(&wanted, ReplicaSide::OwnLog, RESPONSE_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
 
-    Ok(answer
+    Ok(response
         .body
         .into_iter()
         .map(|end| (end.partition.topic, end.end_offset.map_err(refusal)))
         .collect())
 }
 
-/// One broker's answer for each topic, or why there is none.
+/// One broker's response for each topic, or why there is none.
 type PerCell<T> = Result<BTreeMap<String, Result<T, ReadError>>, ReadError>;
 
 fn by_cell<T: Clone>(
     names: &TopicNames,
-    answers: Vec<(BrokerId, PerCell<T>)>,
+    responses: Vec<(BrokerId, PerCell<T>)>,
 ) -> BTreeMap<Action, BTreeMap<BrokerId, Result<T, ReadError>>> {
     let mut cells: BTreeMap<Action, BTreeMap<BrokerId, Result<T, ReadError>>> = BTreeMap::new();
-    for (broker, answer) in answers {
+    for (broker, response) in responses {
         for (cell, name) in names {
-            let answer = match &answer {
+            let response = match &response {
                 Ok(topics) => topics
                     .get(name)
                     .cloned()
                     .unwrap_or(Err(ReadError::TimedOut)),
                 Err(error) => Err(error.clone()),
             };
-            cells.entry(*cell).or_default().insert(broker, answer);
+            cells.entry(*cell).or_default().insert(broker, response);
         }
     }
 
@@ -252,14 +252,14 @@ async fn sample_metadata_lag(
         if sample > 0 {
             time::sleep(LAG_SAMPLE_INTERVAL).await;
         }
-        let Ok(answer) = controller.quorum(ANSWER_TIMEOUT).await else {
+        let Ok(response) = controller.quorum(RESPONSE_TIMEOUT).await else {
             continue;
         };
 
-        let end = active_log_end_offset(&answer.body);
+        let end = active_log_end_offset(&response.body);
         // In combined mode, a node is both voter and broker. The active controller is at the end of
         // the log.
-        for reader in answer.body.voters.iter().chain(&answer.body.observers) {
+        for reader in response.body.voters.iter().chain(&response.body.observers) {
             // A voter that has not fetched from a new leader yet has no offset.
             if let (Some(at), Some(metadata_lag)) =
                 (reader.log_end_offset, best.get_mut(&BrokerId(reader.id)))
@@ -290,7 +290,7 @@ async fn open(cluster: &Cluster, broker: BrokerId) -> Result<Connection, ReadErr
         .broker_address(broker, Listener::Clients)
         .ok_or(ReadError::Refused)?;
     let options = Options {
-        connect_within: ANSWER_TIMEOUT,
+        connect_within: RESPONSE_TIMEOUT,
         client_id: "tanist-differential".into(),
         ..Options::new(Rights::ReadWrite)
     };
@@ -310,7 +310,7 @@ fn read_error(error: &WireError) -> ReadError {
             why: Obstacle::ConnectTimedOut | Obstacle::NeverItsTurn,
             ..
         }
-        | WireError::Unanswered { .. } => ReadError::TimedOut,
+        | WireError::NoResponse { .. } => ReadError::TimedOut,
         WireError::Refused { code, .. } | WireError::Denied { code, .. } => refusal(*code),
         WireError::Unreachable { .. }
         | WireError::ClosedEarly { .. }

@@ -28,7 +28,7 @@ pub(super) async fn send_and_name_result(
             controller
                 .elect(*kind, &[partition], CALL_TIMEOUT)
                 .await
-                .map(|answer| answer.body),
+                .map(|response| response.body),
         ),
         ScriptRequest::Reassign {
             replicas,
@@ -45,7 +45,7 @@ pub(super) async fn send_and_name_result(
                 controller
                     .reassign(&[order], *factor_change, CALL_TIMEOUT)
                     .await
-                    .map(|answer| answer.body),
+                    .map(|response| response.body),
             )
         }
         ScriptRequest::ReassignTogether(lists) => {
@@ -59,7 +59,7 @@ pub(super) async fn send_and_name_result(
                 controller
                     .reassign(&orders, changes, CALL_TIMEOUT)
                     .await
-                    .map(|answer| answer.body),
+                    .map(|response| response.body),
             )
         }
         ScriptRequest::CreateTopic(replicas) => {
@@ -73,11 +73,13 @@ pub(super) async fn send_and_name_result(
                 settings,
             };
             let created = controller.create_topics(&[topic], CALL_TIMEOUT).await;
-            answer_name(created.map(|answer| answer.body.first().and_then(|outcome| outcome.error)))
+            response_name(
+                created.map(|response| response.body.first().and_then(|outcome| outcome.error)),
+            )
         }
         ScriptRequest::DeleteTopic => {
             let deleted = controller.delete_topics(&[topic], CALL_TIMEOUT).await;
-            answer_name(deleted.map(|answer| answer.body))
+            response_name(deleted.map(|response| response.body))
         }
         ScriptRequest::Fence(broker, incarnation) => {
             fence(controller, metadata_log, *broker, *incarnation).await
@@ -99,7 +101,7 @@ pub(super) async fn send_and_name_result(
             let rate = [("leader.replication.throttled.rate", per_s.as_deref())];
             alter(controller, &Configured::Broker(broker.0), &rate).await
         }
-        ScriptRequest::Unregister(broker) => answer_name(
+        ScriptRequest::Unregister(broker) => response_name(
             controller
                 .unregister(broker.0, CALL_TIMEOUT)
                 .await
@@ -114,7 +116,7 @@ async fn alter(
     settings: &[(&str, Option<&str>)],
 ) -> String {
     let altered = controller.alter(resource, settings, CALL_TIMEOUT).await;
-    answer_name(altered.map(|answer| answer.body.first().and_then(|outcome| outcome.error)))
+    response_name(altered.map(|response| response.body.first().and_then(|outcome| outcome.error)))
 }
 
 async fn fence(
@@ -131,10 +133,10 @@ async fn fence(
     };
     let offset = match controller.quorum(CALL_TIMEOUT).await {
         Ok(quorum) => quorum.body.high_watermark.unwrap_or_default(),
-        Err(error) => return answer_name(Err(error)),
+        Err(error) => return response_name(Err(error)),
     };
 
-    answer_name(
+    response_name(
         controller
             .fence(broker.0, epoch, offset, CALL_TIMEOUT)
             .await
@@ -142,16 +144,16 @@ async fn fence(
     )
 }
 
-fn outcome(answer: Result<Vec<PartitionOutcome>, WireError>) -> String {
-    answer_name(answer.map(|outcomes| outcomes.iter().find_map(|outcome| outcome.error)))
+fn outcome(response: Result<Vec<PartitionOutcome>, WireError>) -> String {
+    response_name(response.map(|outcomes| outcomes.iter().find_map(|outcome| outcome.error)))
 }
 
-fn answer_name(answer: Result<Option<ResponseError>, WireError>) -> String {
-    match answer {
+fn response_name(response: Result<Option<ResponseError>, WireError>) -> String {
+    match response {
         Ok(None) => "ok".to_owned(),
         Ok(Some(code)) => code.to_string(),
         Err(error) => error
             .code()
-            .map_or_else(|| "no answer".to_owned(), |code| code.to_string()),
+            .map_or_else(|| "no response".to_owned(), |code| code.to_string()),
     }
 }

@@ -36,7 +36,7 @@ const RELEASES: [(&str, &str); 3] = [
 ];
 /// The smaller number of partitions in the benchmarks. The work for each partition hardly matters.
 const FEW: u32 = 6;
-/// More than enough for a benchmark client to find the new leader and get an answer.
+/// More than enough for a benchmark client to find the new leader and get a response.
 const CLIENT: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Deserialize)]
@@ -132,7 +132,7 @@ fn admin_request_time(partitions: u32) -> Range {
     sum(&[
         timing::ONE_WAY,
         timing::TO_CONTROLLER,
-        timing::ADMIN_ANSWER,
+        timing::ADMIN_RESPONSE,
         (records, records),
         timing::ONE_WAY,
     ])

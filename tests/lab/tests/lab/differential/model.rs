@@ -25,13 +25,13 @@ use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_sim::kafka::Kafka;
 use tanist_sim::kafka::fault::Fault;
 use tanist_sim::kafka::protocol::{
-    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
-    NewTopic, Reassignment, RecordId, ReplicaAssignment, ReplicaSelection, ReplicationFactorChange,
-    Reply, Request, ThrottleRates, ThrottledReplicas,
+    Acks, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, NewTopic,
+    Reassignment, RecordId, ReplicaAssignment, ReplicaSelection, ReplicationFactorChange, Reply,
+    Request, Response, ThrottleRates, ThrottledReplicas,
 };
 use tanist_sim::kafka::spec::{ClusterSpec, Settings, Version};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 const ACKS_TIMEOUT: Duration = Duration::from_millis(1_500);
 const PRODUCE_TIMEOUT: Duration = Duration::from_millis(2_000);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -147,14 +147,14 @@ impl ModelRunner {
                     cells.into_iter().map(Some).collect()
                 };
                 for cell in cells {
-                    let answer = self.send(cell, &request);
-                    assert_eq!(answer, "ok", "prepare {request:?}");
+                    let response = self.send(cell, &request);
+                    assert_eq!(response, "ok", "prepare {request:?}");
                 }
             }
             ScriptCommand::Act(cells, request) => {
-                let answer = self.send(cells.first().copied(), &request);
+                let response = self.send(cells.first().copied(), &request);
                 for cell in cells {
-                    recorder.add_answer(cell, answer.clone());
+                    recorder.add_response(cell, response.clone());
                 }
             }
             ScriptCommand::Await(until, timeout) => {
@@ -269,12 +269,12 @@ impl ModelRunner {
             min_isr: Some(min_isr),
         };
         match self.ask_controller(ClusterRequest::CreateTopic(topic)) {
-            Ok(Answer::TopicCreated(topic)) => {
+            Ok(Response::TopicCreated(topic)) => {
                 self.ids.insert(cell, PartitionId { topic, number: 0 });
                 self.watch();
                 "ok".to_owned()
             }
-            other => answer_text(other),
+            other => response_text(other),
         }
     }
 
@@ -296,10 +296,10 @@ impl ModelRunner {
             })
             .collect();
 
-        for (cell, answer) in self.gather(requests) {
+        for (cell, response) in self.gather(requests) {
             assert!(
-                matches!(answer, Ok(Answer::Produced { .. })),
-                "write to {cell}: {answer:?}"
+                matches!(response, Ok(Response::Produced { .. })),
+                "write to {cell}: {response:?}"
             );
         }
     }
@@ -339,7 +339,10 @@ impl ModelRunner {
         self.kafka.truth().active_controller().unwrap()
     }
 
-    fn ask_controller(&mut self, request: impl Into<ClusterRequest>) -> Result<Answer, ReadError> {
+    fn ask_controller(
+        &mut self,
+        request: impl Into<ClusterRequest>,
+    ) -> Result<Response, ReadError> {
         let endpoint = Endpoint::Controller(self.controller());
         self.gather(vec![((), endpoint, request.into(), CALL_TIMEOUT)])
             .pop()
@@ -347,12 +350,12 @@ impl ModelRunner {
             .1
     }
 
-    /// Sends all requests at once, each on its own connection, and waits for each answer or
+    /// Sends all requests at once, each on its own connection, and waits for each response or
     /// timeout.
     fn gather<K>(
         &mut self,
         requests: Vec<(K, Endpoint, ClusterRequest, Duration)>,
-    ) -> Vec<(K, Result<Answer, ReadError>)> {
+    ) -> Vec<(K, Result<Response, ReadError>)> {
         let pending_calls = self.send_all(requests);
         self.await_all(pending_calls)
     }
@@ -380,13 +383,14 @@ impl ModelRunner {
     fn await_all<K>(
         &mut self,
         mut pending_calls: Vec<PendingCall<K>>,
-    ) -> Vec<(K, Result<Answer, ReadError>)> {
-        let mut answers = Vec::new();
+    ) -> Vec<(K, Result<Response, ReadError>)> {
+        let mut responses = Vec::new();
         while !pending_calls.is_empty() {
             self.received.extend(self.kafka.take_deliveries());
             let arrival = |pending: &PendingCall<K>| {
                 let matches = |delivery: &&Delivery| {
-                    delivery.connection == pending.connection && has_answer(delivery, pending.call)
+                    delivery.connection == pending.connection
+                        && has_response(delivery, pending.call)
                 };
                 self.received
                     .iter()
@@ -405,7 +409,7 @@ impl ModelRunner {
                 .unwrap();
             let at = arrived.unwrap_or(until);
 
-            // An earlier event may lead to an earlier answer.
+            // An earlier event may lead to an earlier response.
             if let Some(due) = self.kafka.next_due().filter(|due| *due < at) {
                 self.pass_to(due);
                 continue;
@@ -413,23 +417,23 @@ impl ModelRunner {
 
             self.pass_to(at.max(self.now));
             let pending = pending_calls.remove(index);
-            let answer = if arrived.is_some() {
-                self.answer_of(&pending)
+            let response = if arrived.is_some() {
+                self.response_of(&pending)
             } else {
                 Err(ReadError::TimedOut)
             };
             self.kafka.close(self.now, pending.connection);
             self.received
                 .retain(|delivery| delivery.connection != pending.connection);
-            answers.push((pending.key, answer));
+            responses.push((pending.key, response));
         }
 
-        answers
+        responses
     }
 
-    fn answer_of<K>(&self, pending: &PendingCall<K>) -> Result<Answer, ReadError> {
+    fn response_of<K>(&self, pending: &PendingCall<K>) -> Result<Response, ReadError> {
         let matches = |delivery: &&Delivery| {
-            delivery.connection == pending.connection && has_answer(delivery, pending.call)
+            delivery.connection == pending.connection && has_response(delivery, pending.call)
         };
         match &self
             .received
@@ -439,7 +443,7 @@ impl ModelRunner {
             .unwrap()
             .event
         {
-            ClientEvent::Answered { answer, .. } => Ok((**answer).clone()),
+            ClientEvent::Responded { response, .. } => Ok((**response).clone()),
             ClientEvent::Refused | ClientEvent::Closed | ClientEvent::Opened => {
                 Err(ReadError::Refused)
             }
@@ -517,13 +521,13 @@ impl ModelRunner {
         };
 
         let by_name = matches!(request, ClusterRequest::DeleteTopic(_));
-        let answer = answer_text(self.ask_controller(request));
+        let response = response_text(self.ask_controller(request));
         // The lab deletes topics by name, so real Kafka returns another error for an unknown topic.
-        if by_name && answer == ResponseError::UnknownTopicId.to_string() {
+        if by_name && response == ResponseError::UnknownTopicId.to_string() {
             return ResponseError::UnknownTopicOrPartition.to_string();
         }
 
-        answer
+        response
     }
 
     fn wait(&mut self, until: &Condition, timeout: Duration) -> DurationClass {
@@ -646,7 +650,7 @@ impl ModelRunner {
                 ProbeKey::View(broker),
                 Endpoint::Broker(broker),
                 request,
-                ANSWER_TIMEOUT,
+                RESPONSE_TIMEOUT,
             ));
         }
 
@@ -660,16 +664,16 @@ impl ModelRunner {
             }
         }
 
-        // The lab takes its samples while it waits for the answers. A longer reading would shorten
-        // the wait that follows it.
+        // The lab takes its samples while it waits for the responses. A longer reading would
+        // shorten the wait that follows it.
         let pending_calls = self.send_all(requests);
         reading.metadata_lag = self.sample_metadata_lag();
 
-        for (key, answer) in as_one_request(self.await_all(pending_calls)) {
+        for (key, response) in as_one_request(self.await_all(pending_calls)) {
             match key {
-                ProbeKey::View(broker) => self.view(broker, answer, reading),
+                ProbeKey::View(broker) => self.view(broker, response, reading),
                 ProbeKey::Produce(cell, broker, acks) => {
-                    let result = produce_result(answer);
+                    let result = produce_result(response);
                     let cell = reading.cells.entry(cell).or_default();
                     match acks {
                         Acks::Leader => cell.acks_one.insert(broker, result),
@@ -686,13 +690,13 @@ impl ModelRunner {
                 broker,
                 Endpoint::Broker(broker),
                 ClusterRequest::ListOffsets(partitions.clone()),
-                ANSWER_TIMEOUT,
+                RESPONSE_TIMEOUT,
             )
         });
 
-        for (broker, answer) in self.gather(ends.to_vec()) {
+        for (broker, response) in self.gather(ends.to_vec()) {
             for cell in self.cells.clone() {
-                let end = end(&answer, self.id(cell));
+                let end = end(&response, self.id(cell));
                 reading
                     .cells
                     .entry(cell)
@@ -703,10 +707,10 @@ impl ModelRunner {
         }
     }
 
-    fn view(&self, broker: BrokerId, answer: Result<Answer, ReadError>, reading: &mut Reading) {
-        let metadata = match answer {
-            Ok(Answer::Reply(Reply::Metadata(metadata))) => Ok(metadata),
-            Ok(Answer::Error(code)) => Err(ReadError::Kafka(code.to_string())),
+    fn view(&self, broker: BrokerId, response: Result<Response, ReadError>, reading: &mut Reading) {
+        let metadata = match response {
+            Ok(Response::Reply(Reply::Metadata(metadata))) => Ok(metadata),
+            Ok(Response::Error(code)) => Err(ReadError::Kafka(code.to_string())),
             Ok(other) => panic!("metadata: {other:?}"),
             Err(error) => Err(error),
         };
@@ -739,7 +743,7 @@ impl ModelRunner {
             if sample > 0 {
                 self.pass(LAG_SAMPLE_INTERVAL);
             }
-            let Ok(Answer::Quorum(quorum)) = self.ask_controller(ClusterRequest::DescribeQuorum)
+            let Ok(Response::Quorum(quorum)) = self.ask_controller(ClusterRequest::DescribeQuorum)
             else {
                 continue;
             };
@@ -775,14 +779,14 @@ impl ModelRunner {
     }
 }
 
-/// The lab sends each broker one request for all cells. If one partition does not answer, the
-/// others' answers are missing too.
+/// The lab sends each broker one request for all cells. If one partition does not respond, the
+/// others' responses are missing too.
 fn as_one_request(
-    answers: Vec<(ProbeKey, Result<Answer, ReadError>)>,
-) -> Vec<(ProbeKey, Result<Answer, ReadError>)> {
-    let held_back: BTreeSet<(BrokerId, Acks)> = answers
+    responses: Vec<(ProbeKey, Result<Response, ReadError>)>,
+) -> Vec<(ProbeKey, Result<Response, ReadError>)> {
+    let held_back: BTreeSet<(BrokerId, Acks)> = responses
         .iter()
-        .filter(|(_, answer)| *answer == Err(ReadError::TimedOut))
+        .filter(|(_, response)| *response == Err(ReadError::TimedOut))
         .filter_map(|(what, _)| match what {
             ProbeKey::View(_) => None,
             ProbeKey::Produce(_, broker, acks) => Some((*broker, *acks)),
@@ -792,13 +796,13 @@ fn as_one_request(
         matches!(what, ProbeKey::Produce(_, broker, acks) if held_back.contains(&(*broker, *acks)))
     };
 
-    answers
+    responses
         .into_iter()
-        .map(|(what, answer)| {
+        .map(|(what, response)| {
             if held(&what) {
                 (what, Err(ReadError::TimedOut))
             } else {
-                (what, answer)
+                (what, response)
             }
         })
         .collect()
@@ -812,10 +816,10 @@ enum ProbeKey {
 
 /// A closed connection is reported for the call that opened it. Here, each connection has only one
 /// call.
-fn has_answer(delivery: &Delivery, call: CallId) -> bool {
+fn has_response(delivery: &Delivery, call: CallId) -> bool {
     match delivery.event {
         ClientEvent::Opened => false,
-        ClientEvent::Refused | ClientEvent::Answered { .. } | ClientEvent::Closed => {
+        ClientEvent::Refused | ClientEvent::Responded { .. } | ClientEvent::Closed => {
             delivery.call == call
         }
     }
@@ -849,21 +853,21 @@ fn view(metadata: &ClusterMetadata, id: PartitionId) -> Result<ReportedPartition
     })
 }
 
-fn produce_result(answer: Result<Answer, ReadError>) -> Result<(), ReadError> {
-    let answer = answer?;
-    if let Answer::Error(code) = answer {
+fn produce_result(response: Result<Response, ReadError>) -> Result<(), ReadError> {
+    let response = response?;
+    if let Response::Error(code) = response {
         return Err(ReadError::Kafka(code.to_string()));
     }
     assert!(
-        matches!(answer, Answer::Produced { .. }),
-        "produce: {answer:?}"
+        matches!(response, Response::Produced { .. }),
+        "produce: {response:?}"
     );
     Ok(())
 }
 
-fn end(answer: &Result<Answer, ReadError>, id: PartitionId) -> Result<i64, ReadError> {
-    match answer {
-        Ok(Answer::Offsets {
+fn end(response: &Result<Response, ReadError>, id: PartitionId) -> Result<i64, ReadError> {
+    match response {
+        Ok(Response::Offsets {
             log_end_offsets: ends,
             ..
         }) => match ends.iter().find(|(of, _)| *of == id).map(|(_, end)| end) {
@@ -871,21 +875,21 @@ fn end(answer: &Result<Answer, ReadError>, id: PartitionId) -> Result<i64, ReadE
             Some(Err(code)) => Err(ReadError::Kafka(code.to_string())),
             None => Err(ReadError::TimedOut),
         },
-        Ok(Answer::Error(code)) => Err(ReadError::Kafka(code.to_string())),
+        Ok(Response::Error(code)) => Err(ReadError::Kafka(code.to_string())),
         Ok(other) => panic!("log end offsets: {other:?}"),
         Err(error) => Err(error.clone()),
     }
 }
 
-fn answer_text(answer: Result<Answer, ReadError>) -> String {
-    match answer {
-        Ok(Answer::Error(code)) => code.to_string(),
-        Ok(Answer::Reply(Reply::PartitionResults(outcomes))) => outcomes
+fn response_text(response: Result<Response, ReadError>) -> String {
+    match response {
+        Ok(Response::Error(code)) => code.to_string(),
+        Ok(Response::Reply(Reply::PartitionResults(outcomes))) => outcomes
             .into_values()
             .next()
             .flatten()
             .map_or_else(|| "ok".to_owned(), |code| code.to_string()),
         Ok(_) => "ok".to_owned(),
-        Err(_) => "no answer".to_owned(),
+        Err(_) => "no response".to_owned(),
     }
 }

@@ -290,7 +290,7 @@ fn present_state(summary: &IncidentSummary<'_>, names: &TopicNames) -> Text {
             ),
             None => text!("a plan waits for approval: {}", actions::list_plans()),
         },
-        // The records do not show whether the broker answers at this moment.
+        // The records do not show whether the broker responds at this moment.
         None => {
             return text!(
                 "  not ended yet; to see how {} is now: {}",

@@ -1,4 +1,4 @@
-//! When Kafka last answered each regular reading, so that people learn of one that is missing.
+//! When Kafka last responded to each regular reading, so that people learn of one that is missing.
 //!
 //! The metadata and the metadata lag are left out, because they have alerts of their own.
 
@@ -10,13 +10,13 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, LOG_DIRS_INTERVAL_MAX, Observation, ProbeKind};
 
 /// A reading is missing after this time. Most are due every 30 s, or more often.
-const ANSWER_GAP_MAX: Duration = Duration::from_mins(1);
+const RESPONSE_GAP_MAX: Duration = Duration::from_mins(1);
 
-/// The time of the last answer to each reading. The broker is `None` if any broker can answer.
+/// The time of the last response to each reading. The broker is `None` if any broker can respond.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct AnswerTimes(BTreeMap<(ProbeKind, Option<BrokerId>), Timestamp>);
+pub struct ResponseTimes(BTreeMap<(ProbeKind, Option<BrokerId>), Timestamp>);
 
-impl AnswerTimes {
+impl ResponseTimes {
     pub(super) fn note(&mut self, observation: &Observation) {
         let reading = match &observation.fact {
             Fact::Offsets(reading) => (ProbeKind::Offsets, Some(reading.broker)),
@@ -24,7 +24,7 @@ impl AnswerTimes {
             Fact::BrokerSettings { broker, .. } => (ProbeKind::BrokerSettings, Some(*broker)),
             Fact::Reassignments { .. } => (ProbeKind::Reassignments, None),
             Fact::TopicSettings { .. } => (ProbeKind::TopicSettings, None),
-            // A refusal is an answer too. Operators may withhold a right on purpose.
+            // A refusal is a response too. Operators may withhold a right on purpose.
             Fact::Unavailable {
                 broker,
                 probe,
@@ -38,11 +38,11 @@ impl AnswerTimes {
         self.0.insert(reading, observation.at);
     }
 
-    /// Returns whether a reading has had no answer for too long, or none at all.
+    /// Returns whether a reading has had no response for too long, or none at all.
     pub fn is_missing(&self, probe: ProbeKind, broker: Option<BrokerId>, now: Timestamp) -> bool {
         let gap_max = match probe {
-            ProbeKind::LogDirs => LOG_DIRS_INTERVAL_MAX + ANSWER_GAP_MAX / 2,
-            _ => ANSWER_GAP_MAX,
+            ProbeKind::LogDirs => LOG_DIRS_INTERVAL_MAX + RESPONSE_GAP_MAX / 2,
+            _ => RESPONSE_GAP_MAX,
         };
         self.0
             .get(&(probe, broker))

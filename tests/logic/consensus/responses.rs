@@ -1,4 +1,4 @@
-//! How a single peer answers proposals, member changes and other requests.
+//! How a single peer responds to proposals, member changes and other requests.
 
 use bytes::Bytes;
 use tanist_consensus::wire::{MessageKind, RaftPeerMessage};
@@ -29,10 +29,10 @@ fn change(change: MemberChange) -> Input {
 }
 
 /// Passes the input to the peer and returns what became of its token.
-fn answer(single: &mut SinglePeer, input: Input) -> Result<(RaftIndex, Term), DropReason> {
+fn response_to(single: &mut SinglePeer, input: Input) -> Result<(RaftIndex, Term), DropReason> {
     single.outputs.clear();
     single.input(input);
-    let answers = single.outputs.iter().filter_map(|output| {
+    let responses = single.outputs.iter().filter_map(|output| {
         if let Output::Proposed {
             token: TOKEN,
             index,
@@ -49,9 +49,9 @@ fn answer(single: &mut SinglePeer, input: Input) -> Result<(RaftIndex, Term), Dr
         }
     });
 
-    let answers: Vec<_> = answers.collect();
-    assert_eq!(answers.len(), 1, "one answer: {:?}", single.outputs);
-    answers[0]
+    let responses: Vec<_> = responses.collect();
+    assert_eq!(responses.len(), 1, "one response: {:?}", single.outputs);
+    responses[0]
 }
 
 /// Lets the other two nodes acknowledge the leader's whole log.
@@ -102,12 +102,12 @@ fn candidate_without_majority_retries_sooner() {
 fn follower_refuses_proposals_and_names_the_leader() {
     let mut single = follower();
     assert_eq!(
-        answer(&mut single, proposal(b"x")),
+        response_to(&mut single, proposal(b"x")),
         Err(DropReason::NotLeader(Some(NodeId(2))))
     );
     let learner = change(MemberChange::AddLearner(NodeId(4)));
     assert_eq!(
-        answer(&mut single, learner),
+        response_to(&mut single, learner),
         Err(DropReason::NotLeader(Some(NodeId(2))))
     );
 
@@ -122,13 +122,16 @@ fn follower_refuses_proposals_and_names_the_leader() {
 #[test]
 fn empty_or_too_large_record_is_dropped() {
     let mut single = leader();
-    assert_eq!(answer(&mut single, proposal(b"")), Err(DropReason::Empty));
+    assert_eq!(
+        response_to(&mut single, proposal(b"")),
+        Err(DropReason::Empty)
+    );
     let limit = PeerOptions::new(NodeId(1), 0).record_bytes_max;
     let large = Input::Propose(RaftProposal {
         token: TOKEN,
         bytes: Bytes::from(vec![1; limit + 1]),
     });
-    assert_eq!(answer(&mut single, large), Err(DropReason::TooLarge));
+    assert_eq!(response_to(&mut single, large), Err(DropReason::TooLarge));
 }
 
 #[test]
@@ -136,7 +139,7 @@ fn proposal_during_leadership_transfer_is_dropped() {
     let mut single = leader();
     single.input(Input::TransferLeadership { to: NodeId(2) });
     assert_eq!(
-        answer(&mut single, proposal(b"x")),
+        response_to(&mut single, proposal(b"x")),
         Err(DropReason::LeadershipTransferring)
     );
 }
@@ -150,7 +153,7 @@ fn proposal_above_uncommitted_limit_is_dropped() {
             token: TOKEN,
             bytes: Bytes::from(vec![1; limit]),
         });
-        answer(&mut single, large).err()
+        response_to(&mut single, large).err()
     });
     assert_eq!(outcome, Some(DropReason::Overloaded));
 }
@@ -191,7 +194,7 @@ fn leader_role_is_reported_after_its_first_entry() {
 fn replaced_proposal_is_reported_as_superseded() {
     let mut single = leader();
     acknowledge(&mut single);
-    let (index, term) = answer(&mut single, proposal(b"x")).unwrap();
+    let (index, term) = response_to(&mut single, proposal(b"x")).unwrap();
     single.outputs.clear();
     let newer = RaftPeerMessage {
         commit: index.0,
@@ -249,15 +252,15 @@ fn impossible_member_changes_are_refused() {
         ),
     ] {
         assert_eq!(
-            answer(&mut single, change(request)),
+            response_to(&mut single, change(request)),
             Err(reason),
             "{request:?}"
         );
     }
 
-    assert!(answer(&mut single, learner).is_ok());
+    assert!(response_to(&mut single, learner).is_ok());
     assert_eq!(
-        answer(&mut single, change(MemberChange::AddLearner(NodeId(5)))),
+        response_to(&mut single, change(MemberChange::AddLearner(NodeId(5)))),
         Err(DropReason::ChangePending)
     );
     acknowledge(&mut single);
@@ -268,7 +271,7 @@ fn impossible_member_changes_are_refused() {
     });
 
     assert_eq!(
-        answer(&mut single, replace),
+        response_to(&mut single, replace),
         Err(DropReason::LearnerBehind),
         "the learner has not acknowledged anything"
     );
@@ -325,7 +328,7 @@ fn inputs_wait_for_disk_and_excess_ones_are_dropped() {
 }
 
 #[test]
-fn only_newest_waiting_heartbeat_is_answered() {
+fn only_newest_waiting_heartbeat_gets_a_response() {
     let (mut peer, _) = Peer::start(
         PeerOptions::new(NodeId(1), 5),
         RecoveredState::bootstrap(trio()),
@@ -365,13 +368,13 @@ fn only_newest_waiting_heartbeat_is_answered() {
         outputs: Vec::new(),
     };
     single.input(Input::Persisted(token));
-    let answer = i32::from(MessageKind::HeartbeatResponse);
+    let response = i32::from(MessageKind::HeartbeatResponse);
     assert_eq!(
         single
             .outputs
             .iter()
             .filter_map(sent_message)
-            .filter(|sent| sent.kind == answer)
+            .filter(|sent| sent.kind == response)
             .count(),
         1
     );
