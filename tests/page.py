@@ -219,7 +219,7 @@ def lose_the_majority(browser: Browser) -> None:
     demo.close()
 
 
-def lose_the_last_copy(browser: Browser) -> str:
+def lose_the_last_replica(browser: Browser) -> str:
     """Kills both replicas of orders-0, and starts the one that died first. Returns its name."""
     page = open_page(browser, PAGES["partitions"])
     row = page.locator("#partition-orders-0")
@@ -237,7 +237,7 @@ def lose_the_last_copy(browser: Browser) -> str:
 
 
 def open_the_recovery_plan(page: Page) -> None:
-    """Tanist refuses until it has read the copy of the broker that has just started."""
+    """Tanist refuses until it has read the replica of the broker that has just started."""
     for _ in range(PATIENCE_S):
         with page.expect_navigation():
             page.locator("#partitions").get_by_role("button", name="Recover all partitions without a leader").click()
@@ -250,7 +250,7 @@ def open_the_recovery_plan(page: Page) -> None:
 
 
 def recover_partitions(browser: Browser) -> None:
-    survivor = lose_the_last_copy(browser)
+    survivor = lose_the_last_replica(browser)
     for width, scheme in VIEWS:
         page = open_page(browser, PAGES["partitions"], width, scheme)
         expect(page.locator("#partition-orders-0")).to_contain_text("no leader")

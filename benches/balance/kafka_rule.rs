@@ -48,7 +48,7 @@ pub(super) fn place(cluster: &BalanceInput) -> Balance {
 }
 
 fn change(old: &PlacedPartition, new: &PlacedPartition) -> ReplicaMove {
-    let copies = new
+    let added_bytes = new
         .replicas
         .iter()
         .filter(|broker| !old.replicas.contains(broker))
@@ -57,7 +57,7 @@ fn change(old: &PlacedPartition, new: &PlacedPartition) -> ReplicaMove {
         partition: old.id,
         old: old.replicas.clone(),
         new: new.replicas.clone(),
-        copied_bytes: copies.sum(),
+        bytes_to_move: added_bytes.sum(),
         repairs: None,
     }
 }

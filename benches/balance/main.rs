@@ -86,7 +86,7 @@ const fn medium(traffic: Traffic) -> ClusterSpec {
 fn main() -> anyhow::Result<()> {
     let mut rows = String::from(
         "| cluster | placement | bytes in | bytes out | disk | leaders | changed partitions | \
-         copied | CPU time of the search | and of the whole plan |\n\
+         moved | CPU time of the search | and of the whole plan |\n\
          | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n",
     );
     let limits = BalanceLimits::default();
@@ -193,18 +193,18 @@ fn row(
     let size = |partition: &PlacedPartition| {
         u128::from(partition.bytes) * u128::try_from(partition.replicas.len()).unwrap_or(u128::MAX)
     };
-    let permille = u128::from(balance.copied_bytes()) * 1000
+    let permille = u128::from(balance.bytes_to_move()) * 1000
         / cluster.partitions.iter().map(size).sum::<u128>().max(1);
     let percents = percents(balance, true);
     let changed = balance.moves.len();
-    let copied = format!("{}.{} %", permille / 10, permille % 10);
+    let moved_share = format!("{}.{} %", permille / 10, permille % 10);
     let text = |(search, plan): (Duration, Duration)| {
         format!(" {} ms | {} ms", search.as_millis(), plan.as_millis())
     };
     let times = times.map_or(" |".to_owned(), text);
     writeln!(
         rows,
-        "| | {placement} | {percents} | {changed} | {copied} |{times} |"
+        "| | {placement} | {percents} | {changed} | {moved_share} |{times} |"
     )?;
 
     Ok(())

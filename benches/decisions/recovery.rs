@@ -10,10 +10,10 @@ use anyhow::{Context as _, anyhow, ensure};
 use tanist_change_planner::{PlannedWork, plan_change};
 use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
-use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
+use tanist_model::change::recovery::{RecoveryScope, SurvivingReplica};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyResponse, Fact, MetadataReading, Observation, ReadScope,
+    Fact, MetadataReading, Observation, ReadScope, ReplicaResponse, SurvivingReplicasReading,
 };
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_observe::readings::Readings;
@@ -64,14 +64,14 @@ fn median_time(readings: &Readings) -> anyhow::Result<Duration> {
         let right = plan
             .recoveries()
             .filter(|recovery| recovery.new_leader() == BEST);
-        assert_eq!(right.count(), LEADERLESS, "the best copies must lead");
+        assert_eq!(right.count(), LEADERLESS, "the best replicas must lead");
     }
 
     runs.sort_unstable();
     runs.get(RUNS / 2).copied().context("nothing was measured")
 }
 
-/// Returns what a node knows once it has read the surviving copies.
+/// Returns what a node knows once it has read the surviving replicas.
 fn readings(partitions: i32) -> Readings {
     let mut metadata = metadata(partitions, ReplicaLayout::LeadsAllSameOrder);
     if let Some(dead) = metadata.brokers.get_mut(&DEAD) {
@@ -89,8 +89,8 @@ fn readings(partitions: i32) -> Readings {
         }
     }
 
-    let shorter = copies(&metadata, SHORTER, Offset(1_000));
-    let best = copies(&metadata, BEST, Offset(5_000));
+    let shorter = surviving_replicas(&metadata, SHORTER, Offset(1_000));
+    let best = surviving_replicas(&metadata, BEST, Offset(5_000));
     let reading = Fact::ClusterMetadata(MetadataReading {
         metadata: Arc::new(metadata),
         sources: [SHORTER, BEST].into(),
@@ -105,10 +105,14 @@ fn readings(partitions: i32) -> Readings {
     readings
 }
 
-fn copies(metadata: &ClusterMetadata, broker: BrokerId, log_end_offset: Offset) -> Fact {
-    let mut copies = BTreeMap::new();
+fn surviving_replicas(
+    metadata: &ClusterMetadata,
+    broker: BrokerId,
+    log_end_offset: Offset,
+) -> Fact {
+    let mut replicas = BTreeMap::new();
     for (id, partition) in metadata.partitions.iter().take(LEADERLESS) {
-        let copy = SurvivingCopy {
+        let replica = SurvivingReplica {
             broker,
             last_epoch: Some(LeaderEpoch(partition.leader_epoch.0 - 1)),
             last_epoch_start: Offset(0),
@@ -116,12 +120,15 @@ fn copies(metadata: &ClusterMetadata, broker: BrokerId, log_end_offset: Offset) 
             high_watermark: log_end_offset,
             open_transactions: Some(Vec::new()),
         };
-        copies.insert(*id, (partition.leader_epoch, CopyResponse::Described(copy)));
+        replicas.insert(
+            *id,
+            (partition.leader_epoch, ReplicaResponse::Described(replica)),
+        );
     }
 
-    Fact::Copies(CopiesReading {
+    Fact::SurvivingReplicas(SurvivingReplicasReading {
         broker,
         sent_at: NOW,
-        copies: Arc::new(copies),
+        replicas: Arc::new(replicas),
     })
 }

@@ -69,7 +69,7 @@ tests:
               description: "If more controllers fail, no partition can get a new leader. See which one is down, and start it: tanist risks"
               runbook: docs/reference/alerts.md#kafka-alerts
 
-  - name: a lost replica is reported, but topics without a copy to spare are not
+  - name: a lost replica is reported, but topics without a replica to spare are not
     interval: 1m
     input_series:
       - { series: 'tanist_partitions_at_min_isr{cluster="healthy"}', values: "5x60" }

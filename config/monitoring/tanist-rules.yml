@@ -25,7 +25,7 @@ groups:
           description: "Too few of their replicas are in sync. See which brokers are missing: tanist partitions --under-min-isr"
           runbook: docs/reference/alerts.md#kafka-alerts
       - alert: KafkaPartitionsAtMinIsr
-        # Topics without a copy to spare are always at min ISR. They matter here only if a replica is missing.
+        # Topics without a replica to spare are always at min ISR. They matter here only if a replica is missing.
         expr: |
           max without (instance, pod) (tanist_partitions_at_min_isr) > 0
             and max without (instance, pod) (tanist_partitions_under_replicated) > 0
@@ -97,7 +97,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Kafka broker {{ $labels.broker }} has lost the log directory {{ $labels.dir }}"
-          description: "The broker still runs, but the replicas in this directory are gone. Repair the disk, and restart the broker. Replace the disk only if all partitions have a leader: it may have a last copy"
+          description: "The broker still runs, but the replicas in this directory are gone. Repair the disk, and restart the broker. Replace the disk only if all partitions have a leader: it may have the last in-sync replica of a partition"
           runbook: docs/reference/alerts.md#kafka-alerts
       - alert: KafkaDiskFillsUp
         # 85 % full, or 60 % full and full within a day if it continues to grow as in the last six hours.

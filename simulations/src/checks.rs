@@ -189,7 +189,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S15",
-        "Tanist does not isolate a broker that copies, unless a person has approved that",
+        "Tanist does not isolate a broker that still fetches, unless a person has approved that",
     ),
     (
         "S16",
@@ -202,7 +202,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S18",
-        "a recovery chooses the copy with the most acknowledged records, and its stated loss holds",
+        "a recovery chooses the replica with the most acknowledged records, and its stated loss \
+         holds",
     ),
     (
         "S19",

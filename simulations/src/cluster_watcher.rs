@@ -17,8 +17,8 @@ pub enum ClusterChange {
         to: Option<BrokerId>,
         partitions: Vec<PartitionId>,
     },
-    /// How many acks=1 records were lost, and how many of them a follower had copied.
-    AcksOneRecordsLost { records: u64, copied: u64 },
+    /// How many acks=1 records were lost, and how many of them a follower had replicated.
+    AcksOneRecordsLost { records: u64, replicated: u64 },
     /// The broker, and from how many partitions' ISRs it was removed.
     LeftIsr(BrokerId, usize),
     /// The broker, and how many partitions' ISRs it joined.
@@ -49,7 +49,7 @@ pub(crate) struct ClusterWatcher {
     partitions: BTreeMap<PartitionId, PartitionState>,
     brokers: BTreeMap<BrokerId, BrokerState>,
     lost_acks_one: u64,
-    lost_although_copied: u64,
+    lost_although_replicated: u64,
 }
 
 impl ClusterWatcher {
@@ -135,12 +135,15 @@ impl ClusterWatcher {
             return None;
         }
 
-        let copied = truth
-            .lost_although_copied()
-            .saturating_sub(self.lost_although_copied);
+        let replicated = truth
+            .lost_although_replicated()
+            .saturating_sub(self.lost_although_replicated);
         self.lost_acks_one += records;
-        self.lost_although_copied += copied;
-        Some(ClusterChange::AcksOneRecordsLost { records, copied })
+        self.lost_although_replicated += replicated;
+        Some(ClusterChange::AcksOneRecordsLost {
+            records,
+            replicated,
+        })
     }
 
     fn broker_state_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {

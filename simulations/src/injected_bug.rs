@@ -161,13 +161,13 @@ pub enum InjectedBug {
     DropsReplicas,
     /// The throttle of a change is never removed.
     KeepsThrottles,
-    /// All surviving copies seem to have the same leader epoch, so a recovery elects the longest.
+    /// All surviving replicas seem to have the same leader epoch, so a recovery elects the longest.
     ElectsLongestLog,
-    /// The high watermarks of surviving copies seem ten times as high as they are.
+    /// The high watermarks of surviving replicas seem ten times as high as they are.
     OverstatesLoss,
     /// After a failure, the logs of all followers seem equally long.
     HidesLag,
-    /// Followers seem to have copied all records of their leaders.
+    /// Followers seem to have replicated all records of their leaders.
     HidesGaps,
     /// Kafka commits records with a single in-sync replica and allows unclean elections.
     UncleanKafka,

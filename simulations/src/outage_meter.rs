@@ -467,7 +467,7 @@ mod tests {
         }
     }
 
-    /// A broker returns, but a throttle keeps it from copying what it lacks. Its leaders wait for
+    /// A broker returns, but a throttle keeps it from fetching what it lacks. Its leaders wait for
     /// it for 30 s.
     #[test]
     fn recovery_without_an_event_is_measured() {

@@ -249,15 +249,15 @@ fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
 #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn restart_is_allowed_if_it_stops_nothing() {
     // Followers cannot fetch from b1. If b4 stops, b1 becomes the leader of three more partitions.
-    let not_copied: &[&str] = &["replication-freeze b1"];
+    let not_replicated: &[&str] = &["replication-freeze b1"];
     for seconds in [10, 45] {
-        assert_eq!(restart(1, not_copied, seconds), (true, 3, 0));
-        assert_eq!(restart(4, not_copied, seconds), (false, 3, 6));
+        assert_eq!(restart(1, not_replicated, seconds), (true, 3, 0));
+        assert_eq!(restart(4, not_replicated, seconds), (false, 3, 6));
     }
 
     // It would stop nothing more, but b1 has an open incident.
-    assert_eq!(restart(2, not_copied, 10), (false, 3, 3));
-    assert_eq!(restart(2, not_copied, 45), (false, 3, 3));
+    assert_eq!(restart(2, not_replicated, 10), (false, 3, 3));
+    assert_eq!(restart(2, not_replicated, 45), (false, 3, 3));
     assert_eq!(restart(1, &["disk-freeze b1"], 45), (true, 3, 0));
     assert_eq!(restart(4, &["disk-freeze b1"], 45), (false, 3, 9));
     assert_eq!(restart(1, &["client-freeze b1"], 10), (true, 3, 0));

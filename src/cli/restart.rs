@@ -409,7 +409,7 @@ mod tests {
             let mut answer = OperatorResponse::Done {
                 record: None,
                 plan: None,
-                copying: None,
+                reassigning: None,
             };
             match request.body {
                 RequestBody::Restart(RestartCommand::Resume { call, .. }) => restart.call = call,

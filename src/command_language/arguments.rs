@@ -307,7 +307,7 @@ enum CommandArguments {
     Advise,
     /// Change topics, replicas and leaders (--dry-run shows only the plan)
     Change(ChangeArguments),
-    /// Move the leadership away from brokers, and keep it away (copies no data)
+    /// Move the leadership away from brokers, and keep it away (moves no data)
     ///
     /// The failover lasts until you run `tanist failback`, or until the time given with --until.
     ///
@@ -338,13 +338,13 @@ enum CommandArguments {
         /// The broker, for example b3
         broker: BrokerId,
     },
-    /// Elect the best surviving copy of partitions without a leader (can lose records)
+    /// Elect the best surviving replica of partitions without a leader (can lose records)
     ///
     /// Start the failed broker with its old disks instead if you can. Otherwise, keep it stopped
     /// until the recovery is done.
     ///
-    /// This command shows each copy, and what its election loses. Kafka changes only after `tanist
-    /// approve`, in every mode. That cannot be undone.
+    /// This command shows each replica, and what its election loses. Kafka changes only after
+    /// `tanist approve`, in every mode. That cannot be undone.
     Recover {
         #[command(flatten)]
         arguments: RecoverArguments,
@@ -367,8 +367,9 @@ enum CommandArguments {
     },
     /// Stop all automatic changes
     #[command(
-        after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist \
-             change pause` first. If Tanist has no majority, use `tanist node pause` instead."
+        after_help = "Kafka finishes reassignments that a change has begun. To stop them, run \
+             `tanist change pause` first. If Tanist has no majority, use `tanist node pause` \
+             instead."
     )]
     Pause {
         /// Tell your colleagues why

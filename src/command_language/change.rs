@@ -57,7 +57,7 @@ enum ChangeSubcommand {
     Show { change: ChangeId },
     /// Print the new replicas of a change as a file for kafka-reassign-partitions
     Export { change: ChangeId },
-    /// Stop copying until the change is resumed (unfinished copies start again)
+    /// Stop moving data until the change is resumed (unfinished reassignments start again)
     Pause {
         change: ChangeId,
         /// Tell your colleagues why
@@ -108,7 +108,8 @@ enum RequestSubcommand {
     /// Spread the load evenly over the brokers
     #[command(display_order = 6)]
     Balance(BalanceArguments),
-    /// Elect the best surviving copy of partitions without a leader (the same as `tanist recover`)
+    /// Elect the best surviving replica of partitions without a leader (the same as `tanist
+    /// recover`)
     #[command(display_order = 9)]
     Recover(RecoverArguments),
 }
@@ -138,13 +139,13 @@ struct PartitionCountArguments {
 
 #[derive(Debug, Args)]
 struct BalanceArguments {
-    /// Move only leadership, which copies no data (the default)
+    /// Move only leadership, and no data (the default)
     #[arg(long, conflicts_with = "replicas")]
     leaders: bool,
     /// Also move replicas
     #[arg(long)]
     replicas: bool,
-    /// Copy at most this much, for example 50GB
+    /// Move at most this much data, for example 50GB
     #[arg(long, value_name = "SIZE", value_parser = size, requires = "replicas")]
     max_bytes: Option<u64>,
 }

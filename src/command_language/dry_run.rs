@@ -22,7 +22,7 @@ pub(super) struct WhatIfArguments {
     /// Try each broker and each rack alone, and list the worst first
     #[arg(long, conflicts_with = "failed")]
     all: bool,
-    /// How they fail: kill, hang, disk-stall, replication-freeze (followers cannot copy) or
+    /// How they fail: kill, hang, disk-stall, replication-freeze (followers cannot fetch) or
     /// client-cut (clients cannot connect)
     #[arg(long, value_enum, default_value = "kill", hide_possible_values = true)]
     fault: BrokerFailure,

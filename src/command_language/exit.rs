@@ -217,7 +217,7 @@ mod tests {
                 OperatorResponse::Done {
                     record: None,
                     plan: None,
-                    copying: None,
+                    reassigning: None,
                 },
                 ExitStatus::Yes,
             ),

@@ -116,8 +116,11 @@ pub(crate) async fn check(
         (Ability::AddPartitions, topic_access.add_partitions),
         (Ability::ChangeTopicSettings, topic_access.change_settings),
         (Ability::CreateTopics, changes(Ability::CreateTopics)),
-        (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
-        (Ability::CompareCopies, topic_access.compare_copies),
+        (
+            Ability::ThrottleReassignments,
+            changes(Ability::ThrottleReassignments),
+        ),
+        (Ability::CompareReplicas, topic_access.compare_replicas),
     ];
 
     let session_ms = broker_setting(connection, &cluster, KafkaTimeout::BrokerSession.name()).await;
@@ -392,7 +395,7 @@ struct TopicAccess {
     log_end_offsets: Access,
     add_partitions: Access,
     change_settings: Access,
-    compare_copies: Access,
+    compare_replicas: Access,
     unneeded_rights: Vec<String>,
 }
 
@@ -403,14 +406,14 @@ impl TopicAccess {
             log_end_offsets,
             add_partitions,
             change_settings,
-            compare_copies,
+            compare_replicas,
         ] = [(); 5].map(|()| access.clone());
         Self {
             settings,
             log_end_offsets,
             add_partitions,
             change_settings,
-            compare_copies,
+            compare_replicas,
             unneeded_rights: Vec::new(),
         }
     }
@@ -466,7 +469,7 @@ async fn check_topics(
         .await
         .map(|response| response.body);
 
-    let [add_partitions, change_settings, compare_copies] =
+    let [add_partitions, change_settings, compare_replicas] =
         [Operation::Alter, Operation::AlterConfigs, Operation::Read]
             .map(|operation| right_access(allowed.as_ref(), operation));
     let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
@@ -475,7 +478,7 @@ async fn check_topics(
         log_end_offsets,
         add_partitions,
         change_settings,
-        compare_copies,
+        compare_replicas,
         unneeded_rights,
     }
 }
@@ -489,7 +492,9 @@ fn change_access(
 ) -> Access {
     let (operation, apis): (_, &[Api]) = match ability {
         Ability::CreateTopics => (Operation::Create, &[Api::CreateTopics]),
-        Ability::ThrottleCopies => (Operation::AlterConfigs, &[Api::IncrementalAlterConfigs]),
+        Ability::ThrottleReassignments => {
+            (Operation::AlterConfigs, &[Api::IncrementalAlterConfigs])
+        }
         _ => (
             Operation::Alter,
             &[Api::AlterPartitionReassignments, Api::ElectLeaders],

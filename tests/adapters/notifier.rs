@@ -39,7 +39,8 @@ const FAST: NotifierTiming = NotifierTiming {
 fn crash(level: AlertLevel, title: &str) -> Notification {
     Notification {
         details: vec![
-            "3 partitions of orders have no leader, and b2 has their last copy.".to_owned(),
+            "3 partitions of orders have no leader, and b2 has their last in-sync replica."
+                .to_owned(),
             "Start b2 again.".to_owned(),
         ],
         incident: Some(IncidentId(17)),

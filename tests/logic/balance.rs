@@ -86,7 +86,8 @@ fn plans_are_close_to_the_best_possible_ones() {
         let plan = balance_replicas(&cluster, &BalanceLimits::default());
         let fullest = fullest_percent(&plan, &Goal::ALL);
         // Without a solution, the solver may only have stopped too early.
-        let solved = solve(&solver, &fewest_copies(&cluster)).filter(|solved| solved.has_solution);
+        let solved =
+            solve(&solver, &fewest_moved_bytes(&cluster)).filter(|solved| solved.has_solution);
         let Some(Solved {
             lower_bound: best, ..
         }) = solved
@@ -98,9 +99,9 @@ fn plans_are_close_to_the_best_possible_ones() {
             continue;
         };
 
-        let copied = plan.copied_bytes() >> 20;
+        let moved_mib = plan.bytes_to_move() >> 20;
         println!(
-            "{name}: all brokers are below {fullest} %, {copied} MiB copied, at best {best} MiB"
+            "{name}: all brokers are below {fullest} %, {moved_mib} MiB moved, at best {best} MiB"
         );
 
         // The solver reaches 110 %. The optimiser can get stuck above that, but rarely, and by at
@@ -112,7 +113,7 @@ fn plans_are_close_to_the_best_possible_ones() {
             .iter()
             .flat_map(|partition| partition.replicas.iter().map(|_| partition.bytes));
         let all = replicas.sum::<u64>() >> 20;
-        assert!(copied <= best + all / 8, "{name}: of {all} MiB");
+        assert!(moved_mib <= best + all / 8, "{name}: of {all} MiB");
     }
 
     let compared = fullest_percents.len();
@@ -227,16 +228,16 @@ fn fairest_leaders(cluster: &BalanceInput) -> String {
     equations.minimise(" fullest")
 }
 
-/// Minimises the copied MiB. All brokers must be within 10 % of the mean, and replicas in different
+/// Minimises the moved MiB. All brokers must be within 10 % of the mean, and replicas in different
 /// racks.
-fn fewest_copies(cluster: &BalanceInput) -> String {
+fn fewest_moved_bytes(cluster: &BalanceInput) -> String {
     let mut equations = Equations::default();
     let replica_loads = [
         relative(cluster, |partition| partition.bytes),
         relative(cluster, |partition| partition.bytes_in_per_sec),
     ];
     let leader_loads = [relative(cluster, bytes_out), relative(cluster, |_| 1)];
-    let mut copied = String::new();
+    let mut moved_mib = String::new();
     for (number, partition) in cluster.partitions.iter().enumerate() {
         let replicas = cluster
             .brokers
@@ -279,7 +280,7 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
             .keys()
             .filter(|id| !partition.replicas.contains(id))
         {
-            write!(copied, " + {} r{number}_{}", partition.bytes >> 20, id.0).unwrap();
+            write!(moved_mib, " + {} r{number}_{}", partition.bytes >> 20, id.0).unwrap();
         }
     }
 
@@ -301,7 +302,7 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
         }
     }
 
-    equations.minimise(&copied)
+    equations.minimise(&moved_mib)
 }
 
 struct Solved {

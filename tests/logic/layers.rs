@@ -27,7 +27,7 @@ const LAYERS: &[(&str, u8)] = &[
 
 /// The guard must not share a mistake with the code that it checks. So it uses only these modules
 /// of its crate, and counts the votes itself.
-const GUARD_MAY_USE: &[&str] = &["guard", "copy_check", "policy", "timing"];
+const GUARD_MAY_USE: &[&str] = &["guard", "fetch_check", "policy", "timing"];
 
 /// The folders of the program's crates that do I/O. All others are pure.
 const WITH_IO: &[&str] = &[

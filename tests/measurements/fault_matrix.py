@@ -36,7 +36,7 @@ MAIN = ["kill {}", "terminate {}", "hang {}", "client-cut {}", "client-freeze {}
 MORE = ["client-freeze {} from clients", "client-cap {}", "client-deny {}", "client-delay {} 600ms", "controller-freeze {}",
         "disk-stall {}", "disk-fail {}", "metadata-delay {} 6s"]
 STOPS_PROCESS = {"kill {}", "terminate {}", "hang {}"}
-# With one of these faults, a broker neither leads nor copies.
+# With one of these faults, a broker neither leads nor fetches.
 STOPS_BROKER = STOPS_PROCESS | {"controller-cut {}", "controller-freeze {}", "disk-freeze {}", "disk-stall {}", "disk-fail {}"}
 # Pings show these faults, so Tanist needs no offsets to see their outages.
 STOPS_RESPONSES = STOPS_PROCESS | {"client-cut {}", "client-freeze {}"}
@@ -57,7 +57,7 @@ SITUATIONS = {
     "calm": ("writes=20", []),
     "restart": ("writes=20", [(40, "terminate b1"), (30, "heal terminate b1"), (10, "elect all")]),
     "throttle": ("writes=20", [(35, "throttle 1000000000")]),
-    # With these logs, the copies outlast the deadline for stuck partitions.
+    # With these logs, the reassignments outlast the deadline for stuck partitions.
     "drain": ("brokers=6 writes=40000", [(100, "expect all serve"), (2, "change drain b3 by alice"), (1, "change approve by alice")]),
     "acks=1": ("writes=20 writes-one=500", []),
     "lag": ("writes=20 writes-one=500", [(20, "lag b2 3s")]),
@@ -143,7 +143,7 @@ def refused_s(run):
 
 
 def is_curable(isr, cell):
-    """Returns whether a member of this ISR can lead, with enough others that copy. It asks only the faults, not Tanist."""
+    """Returns whether a member of this ISR can lead, with enough others that fetch. It asks only the faults, not Tanist."""
     lasting = {broker: {fault.kind for fault in cell.faults if fault.broker == broker and not fault.lasts_s} for broker in isr}
     leaders = {broker for broker in isr if lasting[broker] <= {"fetch-freeze {}"}}
     followers = {broker for broker in isr if not lasting[broker] & (STOPS_BROKER | {"fetch-freeze {}"})}

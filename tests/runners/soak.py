@@ -54,7 +54,7 @@ PARTS = {
     "rest": Part(None),
     "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling)::", scales=True),
     "races": Part("test/trio_auto/late_requests::", scales=True),
-    "outages": Part("test/trio_auto/(drain|dry_runs|last_copy|lost_host|racks|releases|repeated_requests)::"),
+    "outages": Part("test/trio_auto/(drain|dry_runs|last_replica|lost_host|racks|releases|repeated_requests)::"),
     "clusters": Part("test/trio_auto/"),
     "people": Part("test/trio_people/"),
     "kafka": Part("test/(kafka|lab)/"),

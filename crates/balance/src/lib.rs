@@ -1,7 +1,7 @@
 //! Spreads leaders and replicas evenly over the brokers.
 //!
 //! This is a local search in whole numbers, so the same input gives the same moves on every node.
-//! [`balance_leaders`] copies no data. [`balance_replicas`] also moves replicas. [`place_replicas`]
+//! [`balance_leaders`] moves no data. [`balance_replicas`] also moves replicas. [`place_replicas`]
 //! chooses brokers for new replicas.
 //!
 //! Each move concerns another partition, and none needs the space that another one frees. So the
@@ -61,11 +61,11 @@ pub struct PlacedPartition {
     pub movable: bool,
 }
 
-/// What the moves must not exceed. By default, they copy any amount and fill disks up to 80 %.
+/// What the moves must not exceed. By default, they transfer any amount and fill disks up to 80 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalanceLimits {
-    /// How many bytes all moves together may copy.
-    pub copied_bytes_max: u64,
+    /// How many bytes all moves together may transfer.
+    pub bytes_to_move_max: u64,
     /// No disk gets fuller than this. If a disk is already fuller, it gets no more replicas.
     pub disk_percent_max: u8,
 }
@@ -73,7 +73,7 @@ pub struct BalanceLimits {
 impl Default for BalanceLimits {
     fn default() -> Self {
         Self {
-            copied_bytes_max: u64::MAX,
+            bytes_to_move_max: u64::MAX,
             disk_percent_max: 80,
         }
     }
@@ -100,8 +100,8 @@ pub struct ReplicaMove {
     pub old: Vec<BrokerId>,
     /// The first one is the preferred leader.
     pub new: Vec<BrokerId>,
-    /// What Kafka copies. 0 if only the order changes.
-    pub copied_bytes: u64,
+    /// What Kafka replicates. 0 if only the order changes.
+    pub bytes_to_move: u64,
     /// The rule that the partition broke before, if the move repairs it.
     pub repairs: Option<BrokenRule>,
 }
@@ -162,7 +162,7 @@ pub enum PlacementRefusal {
     NotMovable(Vec<PartitionId>),
 }
 
-/// Changes only the order of replicas, and so the preferred leaders. Copies no data.
+/// Changes only the order of replicas, and so the preferred leaders. Moves no data.
 pub fn balance_leaders(cluster: &BalanceInput, limits: &BalanceLimits) -> Balance {
     let mut search = Search::new(cluster, &[], limits, SmallLoads::Ignore);
     search.balance(Scope::Leaders);
@@ -170,7 +170,7 @@ pub fn balance_leaders(cluster: &BalanceInput, limits: &BalanceLimits) -> Balanc
     search.into_improvement()
 }
 
-/// Changes leaders first, and then moves the replicas with the highest gain per copied byte.
+/// Changes leaders first, and then moves the replicas with the highest gain per moved byte.
 pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balance {
     let mut search = Search::new(cluster, &[], limits, SmallLoads::Ignore);
     search.repair();
@@ -182,10 +182,10 @@ pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balan
 }
 
 impl Balance {
-    /// Returns how much Kafka copies for all moves together. New partitions count as 0.
-    pub fn copied_bytes(&self) -> u64 {
+    /// Returns how much Kafka replicates for all moves together. New partitions count as 0.
+    pub fn bytes_to_move(&self) -> u64 {
         self.moves
             .iter()
-            .fold(0, |sum, moved| sum.saturating_add(moved.copied_bytes))
+            .fold(0, |sum, moved| sum.saturating_add(moved.bytes_to_move))
     }
 }

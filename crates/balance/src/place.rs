@@ -10,7 +10,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 
 /// Chooses the least loaded broker in a rack that the partition does not use yet.
 ///
-/// Ignores `copied_bytes_max`. New partitions also spread over the brokers if some of these have
+/// Ignores `bytes_to_move_max`. New partitions also spread over the brokers if some of these have
 /// little load, because nobody knows the load of a new topic.
 ///
 /// # Errors
@@ -26,7 +26,7 @@ pub fn place_replicas(
         Placement::ReplicationFactor { .. } | Placement::Drain { .. } => Vec::new(),
     };
     let limits = BalanceLimits {
-        copied_bytes_max: u64::MAX,
+        bytes_to_move_max: u64::MAX,
         ..*limits
     };
     let mut search = Search::new(cluster, &new, &limits, SmallLoads::Count);

@@ -9,7 +9,7 @@ use super::search::{Load, MEAN, Search};
 /// What the search may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// Only the order of replicas. This copies no data.
+    /// Only the order of replicas. This moves no data.
     Leaders,
     Replicas,
 }
@@ -179,7 +179,7 @@ impl Search<'_> {
             return 0;
         };
 
-        let (moved, copied) = match step {
+        let (moved, transfer) = match step {
             Step::Lead(_) if position != 0 => return 0,
             Step::Lead(_) => (partition.leadership(), 0),
             Step::Move(_) => (
@@ -196,7 +196,7 @@ impl Search<'_> {
         let total: i64 = Goal::ALL.iter().map(|goal| moved.of(*goal)).sum();
 
         // The scale keeps small differences.
-        useful.saturating_mul(1 << 20) / (copied + (total - useful) + COST_OF_A_CHANGE)
+        useful.saturating_mul(1 << 20) / (transfer + (total - useful) + COST_OF_A_CHANGE)
     }
 
     /// Returns the brokers that can take over, each with the gain.
@@ -290,7 +290,7 @@ impl Search<'_> {
                         .partitions
                         .get(first.partition())
                         .map(|found| found.replicas.clone());
-                    let copied = self.copied(broker, *first, host);
+                    let transfer = self.added_transfer(broker, *first, host);
                     self.take(broker, *first, host);
 
                     for second in steps.get(&host).into_iter().flatten() {
@@ -299,8 +299,8 @@ impl Search<'_> {
                         }
                         self.tries_left = self.tries_left.saturating_sub(1);
                         for (more, Reverse(to)) in self.choices(host, *second, &hosts) {
-                            let cost =
-                                (copied + self.copied(host, *second, to)).max(0) + COST_OF_A_CHANGE;
+                            let cost = (transfer + self.added_transfer(host, *second, to)).max(0)
+                                + COST_OF_A_CHANGE;
                             let rate = (gain + more) / cost;
                             if rate > 0 && best.is_none_or(|(other, ..)| rate > other) {
                                 best = Some((rate, *first, host, *second, to));
@@ -322,9 +322,9 @@ impl Search<'_> {
         changed
     }
 
-    /// Returns how much more Kafka has to copy after a step, relative to the mean disk usage of a
+    /// Returns how much more Kafka has to move after a step, relative to the mean disk usage of a
     /// broker.
-    fn copied(&self, broker: usize, step: Step, to: usize) -> i64 {
+    fn added_transfer(&self, broker: usize, step: Step, to: usize) -> i64 {
         let Step::Move(partition) = step else {
             return 0;
         };
@@ -333,14 +333,14 @@ impl Search<'_> {
         };
 
         let size = found.share(1).of(Goal::Disk);
-        let mut copied = 0;
+        let mut transfer = 0;
         if !found.original.contains(&to) {
-            copied += size;
+            transfer += size;
         }
         if !found.original.contains(&broker) {
-            copied -= size;
+            transfer -= size;
         }
-        copied
+        transfer
     }
 
     /// Returns whether a broker can replace the one at this position. The partition keeps at least
@@ -429,7 +429,7 @@ impl Scope {
     }
 }
 
-/// Returns what copying this many bytes costs, in MiB. Each move costs at least 1, so that few
+/// Returns what moving this many bytes costs, in MiB. Each move costs at least 1, so that few
 /// partitions change.
 pub(super) fn cost(bytes: u64) -> i64 {
     i64::try_from(bytes >> 20).unwrap_or(i64::MAX - 1) + 1

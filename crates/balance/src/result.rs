@@ -78,7 +78,7 @@ impl Search<'_> {
             .filter_map(|partition| Some((partition, self.change(partition)?)))
             .collect();
         changes
-            .sort_by_key(|(partition, change)| (Reverse(change.result.copied_bytes), *partition));
+            .sort_by_key(|(partition, change)| (Reverse(change.result.bytes_to_move), *partition));
 
         for (partition, change) in changes {
             if self.is_needless(&change) {
@@ -101,7 +101,7 @@ impl Search<'_> {
         })
     }
 
-    /// Returns the repairs, and then the moves with the highest gain per copied byte.
+    /// Returns the repairs, and then the moves with the highest gain per moved byte.
     fn replay_moves_by_gain(&mut self) -> Vec<ReplicaMove> {
         let changes: Vec<NewReplicas> = (0..self.partitions.len())
             .filter_map(|partition| self.change(partition))
@@ -141,7 +141,7 @@ impl Search<'_> {
         order
     }
 
-    /// Returns whether the change is a repair, and its gain per copied byte at the present loads.
+    /// Returns whether the change is a repair, and its gain per moved byte at the present loads.
     fn priority(&self, change: &NewReplicas) -> (bool, i64) {
         let gain: i64 = change
             .effect
@@ -149,7 +149,7 @@ impl Search<'_> {
             .map(|(broker, load)| self.drop_in_penalty(*broker, *load))
             .sum();
         let is_repair = change.result.repairs.is_some();
-        (is_repair, rough(gain / cost(change.result.copied_bytes)))
+        (is_repair, rough(gain / cost(change.result.bytes_to_move)))
     }
 
     fn drop_in_penalty(&self, broker: usize, added: Load) -> i64 {
@@ -163,15 +163,15 @@ impl Search<'_> {
             return None;
         }
 
-        let copies = partition
+        let new_replicas = partition
             .replicas
             .iter()
             .filter(|broker| !partition.original.contains(broker))
             .count();
-        let copies = if partition.original.is_empty() {
+        let new_replicas = if partition.original.is_empty() {
             0
         } else {
-            u64::try_from(copies).unwrap_or(u64::MAX)
+            u64::try_from(new_replicas).unwrap_or(u64::MAX)
         };
 
         let mut before = partition.clone();
@@ -191,7 +191,7 @@ impl Search<'_> {
             partition: partition.source.id,
             old: self.broker_ids(&partition.original),
             new: self.broker_ids(&partition.replicas),
-            copied_bytes: partition.source.bytes.saturating_mul(copies),
+            bytes_to_move: partition.source.bytes.saturating_mul(new_replicas),
             repairs: self.repaired.get(&position).copied(),
         };
         Some(NewReplicas { result, effect })

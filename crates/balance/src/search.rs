@@ -79,7 +79,7 @@ pub(super) struct Search<'a> {
     pub(super) partitions: Vec<Partition<'a>>,
     /// Partitions that broke a rule, with the rule.
     pub(super) repaired: BTreeMap<usize, BrokenRule>,
-    /// How many more bytes the moves may copy.
+    /// How many more bytes the moves may transfer.
     pub(super) budget_bytes: u64,
     /// How many pairs of steps the search may still try.
     pub(super) tries_left: u32,
@@ -141,7 +141,7 @@ impl<'a> Search<'a> {
         Self {
             start: brokers.iter().map(|broker| broker.load).collect(),
             repaired: BTreeMap::new(),
-            budget_bytes: limits.copied_bytes_max,
+            budget_bytes: limits.bytes_to_move_max,
             tries_left: TRIES_MAX,
             // Aim a little lower, so that small changes of the load do not cause the next plan.
             target: LIMIT - MEAN / 100,

@@ -262,7 +262,7 @@ fn small_budget_goes_to_the_fullest_brokers() {
         lines.collect::<Vec<_>>().join("\n")
     ));
     let limits = BalanceLimits {
-        copied_bytes_max: 60 * GIB,
+        bytes_to_move_max: 60 * GIB,
         ..BalanceLimits::default()
     };
 
@@ -276,7 +276,7 @@ fn small_budget_goes_to_the_fullest_brokers() {
         (
             disk.before_percent,
             disk.after_percent,
-            balance.copied_bytes() / GIB
+            balance.bytes_to_move() / GIB
         ),
         (200, 170, 60)
     );
@@ -310,7 +310,7 @@ fn check_moves(
     }
 
     let mut changed = BTreeSet::new();
-    let mut copied = 0;
+    let mut moved_bytes = 0;
     for one in &balance.moves {
         assert!(
             changed.insert(one.partition),
@@ -357,7 +357,7 @@ fn check_moves(
         for added in one.new.iter().filter(|broker| !one.old.contains(broker)) {
             let broker = &cluster.brokers[added];
             assert!(broker.usable, "{one:?}");
-            copied += partition.bytes;
+            moved_bytes += partition.bytes;
 
             // Replicas that leave the broker may still be there.
             let used = disk.entry(*added).or_default();
@@ -372,8 +372,8 @@ fn check_moves(
         }
     }
 
-    assert_eq!(copied, balance.copied_bytes());
-    assert!(copied <= limits.copied_bytes_max);
+    assert_eq!(moved_bytes, balance.bytes_to_move());
+    assert!(moved_bytes <= limits.bytes_to_move_max);
 }
 
 fn clusters() -> impl Strategy<Value = BalanceInput> {
@@ -447,11 +447,11 @@ proptest! {
         max_gib in prop_oneof![Just(u64::MAX), 0_u64..2000]
     ) {
         let limits = BalanceLimits {
-            copied_bytes_max: max_gib.saturating_mul(GIB),
+            bytes_to_move_max: max_gib.saturating_mul(GIB),
             ..BalanceLimits::default()
         };
         let leaders = balance_leaders(&cluster, &limits);
-        prop_assert_eq!(leaders.copied_bytes(), 0);
+        prop_assert_eq!(leaders.bytes_to_move(), 0);
         for balance in [leaders, balance_replicas(&cluster, &limits)] {
             check_moves(&cluster, &balance, &limits, false);
             for goal in &balance.goals {

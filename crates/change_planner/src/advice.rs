@@ -137,7 +137,7 @@ impl<'a> Advisor<'a> {
     fn drain(&self, broker: BrokerId) -> Option<Advice> {
         let request = ChangeRequest::Drain { broker };
         let plan = self.plan(&request);
-        if matches!(plan, Err(ChangeRefusal::NoLeaderToCopyFrom { .. })) {
+        if matches!(plan, Err(ChangeRefusal::NoLeaderToFetchFrom { .. })) {
             return None;
         }
 
@@ -169,7 +169,7 @@ impl<'a> Advisor<'a> {
 
         let replicas = balance_replicas(&input, &limits);
         let problem = self.shared_racks(&replicas).or_else(|| {
-            // Copying data is only worth it if new leaders alone are not enough.
+            // Moving data is only worth it if new leaders alone are not enough.
             uneven_load(&replicas.goals, |goal| percent_reached(goal, &reached))
         });
         let move_replicas = self.balance(problem, BalanceGoal::Replicas, replicas)?;

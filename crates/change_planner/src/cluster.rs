@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::undo::drained_brokers;
-use super::{DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, PlannedWork, SMALL_COPY_BYTES};
+use super::{DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, PlannedWork, SMALL_MOVE_BYTES};
 use tanist_balance::{BalanceInput, BalanceLimits, BrokerCapacity, PlacedPartition};
 use tanist_failover::policy::{Policy, PromotionRule};
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, Rack, TopicId};
@@ -22,10 +22,10 @@ pub(super) struct Cluster<'a> {
     pub(super) work: PlannedWork,
 }
 
-/// Returns whether a volume has so much space left that a small copy does no harm, however full it
-/// is.
-pub(super) fn takes_small_copy(volume: Volume) -> bool {
-    volume.free() >= SMALL_COPY_BYTES.saturating_mul(10)
+/// Returns whether a volume has so much space left that a small reassignment does no harm, however
+/// full it is.
+pub(super) fn takes_small_move(volume: Volume) -> bool {
+    volume.free() >= SMALL_MOVE_BYTES.saturating_mul(10)
 }
 
 fn has_usable_disk(known: &BrokerLogDirs) -> bool {
@@ -107,7 +107,7 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    /// Returns whether Kafka is moving the partition, or cannot because there is no leader to copy
+    /// Returns whether Kafka is moving the partition, or cannot because there is no leader to fetch
     /// from.
     pub(super) fn is_busy(&self, id: &PartitionId, partition: &Partition) -> bool {
         partition.leader.is_none() || partition.reassigning || self.moving.contains(id)
@@ -176,9 +176,9 @@ impl<'a> Cluster<'a> {
         self.readings.log_dirs.get(&broker)?.disks()
     }
 
-    pub(super) fn limits(copied_bytes_max: u64) -> BalanceLimits {
+    pub(super) fn limits(bytes_to_move_max: u64) -> BalanceLimits {
         BalanceLimits {
-            copied_bytes_max,
+            bytes_to_move_max,
             disk_percent_max: DISK_PERCENT_MAX,
         }
     }
@@ -258,13 +258,13 @@ impl<'a> Cluster<'a> {
         let other_files = used.saturating_sub(replicas);
         let mut size = total.saturating_sub(other_files / u64::from(DISK_PERCENT_MAX) * 100);
 
-        let has_space = volumes.iter().all(|volume| takes_small_copy(*volume));
+        let has_space = volumes.iter().all(|volume| takes_small_move(*volume));
         if volumes.len() != 1 {
             let room = disks.room(mean_replica_bytes, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX);
             size = size.min(disk_bytes_for(replicas.saturating_add(room)));
         }
         if has_space {
-            size = size.max(disk_bytes_for(replicas.saturating_add(SMALL_COPY_BYTES)));
+            size = size.max(disk_bytes_for(replicas.saturating_add(SMALL_MOVE_BYTES)));
         }
 
         Some(size)

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
-use super::copy::check_size;
+use super::reassignment::check_size;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::demotion::with_demoted_last;

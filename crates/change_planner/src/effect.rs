@@ -137,7 +137,7 @@ pub fn change_effect(
         before: before.clone(),
         after,
         took,
-        copied_bytes: copied_bytes(plan, readings),
+        moved_bytes: moved_bytes(plan, readings),
         worse,
     }
 }
@@ -148,7 +148,7 @@ fn gets_leadership(plan: &ChangePlan, broker: BrokerId) -> bool {
 }
 
 /// Returns whether Tanist may undo the change without being asked: it has chosen the new leaders
-/// itself, and nothing is copied.
+/// itself, and nothing is moved.
 pub fn may_undo_itself(plan: &ChangePlan) -> bool {
     matches!(plan.request, ChangeRequest::Balance { .. })
         && plan
@@ -158,16 +158,16 @@ pub fn may_undo_itself(plan: &ChangePlan) -> bool {
 }
 
 /// Returns the size of the new replicas, or `None` if there are none or a size is unknown.
-fn copied_bytes(plan: &ChangePlan, readings: &Readings) -> Option<u64> {
-    let copies: BTreeSet<(BrokerId, PartitionId)> = moved_partitions(plan)
+fn moved_bytes(plan: &ChangePlan, readings: &Readings) -> Option<u64> {
+    let new_replicas: BTreeSet<(BrokerId, PartitionId)> = moved_partitions(plan)
         .flat_map(|change| change.added().map(|broker| (broker, change.partition)))
         .collect();
-    if copies.is_empty() {
+    if new_replicas.is_empty() {
         return None;
     }
 
     let mut total = 0_u64;
-    for (broker, partition) in &copies {
+    for (broker, partition) in &new_replicas {
         let bytes = readings.log_dirs.get(broker)?.replica_bytes(partition)?;
         total = total.saturating_add(bytes);
     }

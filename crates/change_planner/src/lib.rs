@@ -1,16 +1,17 @@
 //! Plans the changes that people request, and says what a running change does next.
 //!
 //! Each kind of request has a file that finds the wanted state: replicas for each partition, or
-//! values of settings. [`copy`] turns new replicas into steps and calculates what they cost.
+//! values of settings. [`reassignment`] turns new replicas into steps and calculates what they
+//! cost.
 
 mod advice;
 mod cluster;
-mod copy;
 mod demotion;
 mod effect;
 mod ownership;
 mod progress;
 mod queue;
+mod reassignment;
 mod reassignment_file;
 mod recovery;
 mod replicas;
@@ -31,7 +32,7 @@ use self::cluster::Cluster;
 pub use self::effect::{change_effect, may_undo_itself, measure};
 pub use self::progress::{NextStep, next_step};
 pub use self::queue::{
-    basis_holds, copy_refusal, expected_replicas, missed_partitions, readings_after,
+    basis_holds, expected_replicas, missed_partitions, readings_after, reassignment_refusal,
 };
 pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
 pub use self::recovery::recovery_stop;
@@ -60,9 +61,9 @@ const DISK_PERCENT_MAX: u8 = 85;
 /// replicated state, which must fit into a Raft snapshot of 16 MiB.
 const MOVED_PARTITIONS_MAX: usize = 20_000;
 
-/// This much may still be copied to a disk that is too full, if it has ten times as much free
+/// This much may still be moved to a disk that is too full, if it has ten times as much free
 /// space.
-const SMALL_COPY_BYTES: u64 = 100_000_000;
+const SMALL_MOVE_BYTES: u64 = 100_000_000;
 
 /// What plans must spare: brokers that are out of service for a while, and applications.
 #[derive(Debug, Clone, Default)]
@@ -77,7 +78,7 @@ pub struct PlannedWork {
     pub slow: BTreeSet<BrokerId>,
     /// They are down and may never return. Tanist advises to drain them.
     pub dead: BTreeSet<BrokerId>,
-    /// They respond, although Kafka has fenced them. No recovery discards their copies.
+    /// They respond, although Kafka has fenced them. No recovery discards their replicas.
     pub fenced_but_running: BTreeSet<BrokerId>,
     /// What a promotion restores.
     pub orders_before_demotion: ReplicaOrders,
@@ -150,7 +151,7 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns a plan for steps that copy nothing.
+    /// Returns a plan for steps that move nothing.
     fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
         ChangePlan {
             request: self.request.clone(),

@@ -8,7 +8,7 @@ use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition, has_same_brokers};
 
-use crate::copy::is_throttle;
+use crate::reassignment::is_throttle;
 
 /// What a running change does next, as [`next_step`] finds it from the present metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum NextStep {
         step: ChangeStep,
     },
     /// Wait until the metadata shows the new replicas in sync, or the recovered leaders.
-    Copying {
+    Reassigning {
         partitions_left: u32,
     },
     Done,
@@ -27,9 +27,9 @@ pub enum NextStep {
 
 /// How far Kafka is with a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum CopyState {
+enum ReassignmentState {
     Open,
-    Copying,
+    Reassigning,
     Done,
 }
 
@@ -50,18 +50,22 @@ pub fn next_step(
         let open = match step {
             ChangeStep::Reassign { partitions } => {
                 let mut open = Vec::new();
-                let mut copying = 0_u32;
+                let mut in_progress = 0_u32;
                 for change in partitions {
                     match progress(change, metadata, reassigning) {
-                        CopyState::Open => open.push(from_current_replicas(change, metadata)),
-                        CopyState::Copying => copying = copying.saturating_add(1),
-                        CopyState::Done => {}
+                        ReassignmentState::Open => {
+                            open.push(from_current_replicas(change, metadata))
+                        }
+                        ReassignmentState::Reassigning => {
+                            in_progress = in_progress.saturating_add(1)
+                        }
+                        ReassignmentState::Done => {}
                     }
                 }
 
-                if open.is_empty() && copying > 0 {
-                    return NextStep::Copying {
-                        partitions_left: copying,
+                if open.is_empty() && in_progress > 0 {
+                    return NextStep::Reassigning {
+                        partitions_left: in_progress,
                     };
                 }
 
@@ -78,7 +82,7 @@ pub fn next_step(
                 // Brokers show the partitions a moment after Kafka's response. If the change ended
                 // earlier, the next one for this topic would leave them out.
                 if is_accepted && is_unchanged {
-                    return NextStep::Copying {
+                    return NextStep::Reassigning {
                         partitions_left: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
                     };
                 }
@@ -91,7 +95,7 @@ pub fn next_step(
 
                 // The next elections wait until the right replicas are seen to have won these.
                 if is_accepted && !open.is_empty() {
-                    return NextStep::Copying {
+                    return NextStep::Reassigning {
                         partitions_left: u32::try_from(open.len()).unwrap_or(u32::MAX),
                     };
                 }
@@ -115,7 +119,8 @@ pub fn next_step(
                 (!exists).then(|| step.clone())
             }
             ChangeStep::ChangeSettings { settings } => {
-                // A deleted topic needs no throttle, and must not stop the copies of the others.
+                // A deleted topic needs no throttle, and must not stop the reassignments of the
+                // others.
                 let mut open = settings.clone();
                 open.retain(|setting| {
                     let topic = setting.owner.topic();
@@ -141,10 +146,10 @@ fn progress(
     change: &ReplicaChange,
     metadata: &ClusterMetadata,
     reassigning: &BTreeSet<PartitionId>,
-) -> CopyState {
+) -> ReassignmentState {
     // The topic may have been deleted.
     let Some(partition) = metadata.partitions.get(&change.partition) else {
-        return CopyState::Done;
+        return ReassignmentState::Done;
     };
 
     let current = broker_set(&partition.replicas);
@@ -152,21 +157,21 @@ fn progress(
 
     // Kafka lists old and new replicas until all new ones are in sync. If more replicas remain
     // although all wanted ones are in sync, somebody else has assigned them.
-    let is_copying =
-        change.copies_data() && wanted.is_subset(&current) && !wanted.is_subset(&partition.isr);
-    // Kafka removes old replicas only after the copy. If the partition has lost its leader since,
-    // it may need a person, and must not keep all other changes waiting.
+    let is_catching_up =
+        change.adds_replicas() && wanted.is_subset(&current) && !wanted.is_subset(&partition.isr);
+    // Kafka removes old replicas only after the reassignment. If the partition has lost its leader
+    // since, it may need a person, and must not keep all other changes waiting.
     let has_moved = !broker_set(&change.from).is_subset(&current);
-    let is_copied = (has_moved && partition.leader.is_none())
+    let has_caught_up = (has_moved && partition.leader.is_none())
         || change.added().all(|broker| partition.isr.contains(&broker));
-    if current == wanted && is_copied && !partition.reassigning {
-        CopyState::Done
-    } else if is_copying || partition.reassigning || reassigning.contains(&change.partition) {
-        CopyState::Copying
+    if current == wanted && has_caught_up && !partition.reassigning {
+        ReassignmentState::Done
+    } else if is_catching_up || partition.reassigning || reassigning.contains(&change.partition) {
+        ReassignmentState::Reassigning
     } else if current == broker_set(&change.from) {
-        CopyState::Open
+        ReassignmentState::Open
     } else {
-        CopyState::Done
+        ReassignmentState::Done
     }
 }
 

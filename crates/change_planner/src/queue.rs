@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::cluster::Cluster;
-use super::copy::Costs;
+use super::reassignment::Costs;
 use super::undo::drained_brokers;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep};
@@ -26,7 +26,7 @@ pub fn expected_replicas<'a>(
             continue;
         };
 
-        let is_copying = partition.reassigning
+        let is_reassigning = partition.reassigning
             && change
                 .to
                 .iter()
@@ -36,7 +36,7 @@ pub fn expected_replicas<'a>(
             .copied()
             .unwrap_or(&partition.replicas);
 
-        if is_copying || has_same_brokers(current, &change.from) {
+        if is_reassigning || has_same_brokers(current, &change.from) {
             expected.insert(change.partition, &change.to);
         }
     }
@@ -61,7 +61,7 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
         let Some(partition) = metadata.partitions.get_mut(&id) else {
             continue;
         };
-        // Nothing is copied without a leader, and a recovery must see that there is none.
+        // Nothing is replicated without a leader, and a recovery must see that there is none.
         if partition.leader.is_none() {
             continue;
         }
@@ -187,8 +187,8 @@ pub fn missed_partitions(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<P
         .collect()
 }
 
-/// Returns why the cluster can no longer take the copies of a change that has waited.
-pub fn copy_refusal(
+/// Returns why the cluster can no longer take the reassignments of a change that has waited.
+pub fn reassignment_refusal(
     plan: &ChangePlan,
     readings: &Readings,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,

@@ -1,5 +1,5 @@
-//! Plans the recovery of partitions whose last in-sync replica is gone: ranks the surviving copies,
-//! and finds out what the election of each would lose.
+//! Plans the recovery of partitions whose last in-sync replica is gone: ranks the surviving
+//! replicas, and finds out what the election of each would lose.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,11 +9,11 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning};
 use tanist_model::change::recovery::{
-    ElectableCopy, Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryProgress,
-    RecoveryScope, SurvivingCopy, Unrecovered,
+    ElectableReplica, Loss, MissingReplica, PartitionRecovery, RecoveryObstacle, RecoveryProgress,
+    RecoveryScope, SurvivingReplica, Unrecovered,
 };
 use tanist_model::change::refusal::ChangeRefusal;
-use tanist_model::failover::observation::CopyResponse;
+use tanist_model::failover::observation::ReplicaResponse;
 use tanist_model::kafka::metadata::{BrokerState, NamedPartitions, Partition};
 use tanist_observe::readings::Readings;
 
@@ -25,8 +25,8 @@ const RECOVERED_PARTITIONS_MAX: usize = 2_000;
 
 /// What is known about one replica.
 enum Replica<'a> {
-    Known(&'a SurvivingCopy),
-    Missing(MissingCopy),
+    Known(&'a SurvivingReplica),
+    Missing(MissingReplica),
 }
 
 impl Planner<'_> {
@@ -117,34 +117,39 @@ impl Planner<'_> {
         id: PartitionId,
         partition: &Partition,
     ) -> Result<PartitionRecovery, RecoveryObstacle> {
-        let mut copies = Vec::new();
+        let mut survivors = Vec::new();
         let mut missing = BTreeMap::new();
         for &broker in &partition.replicas {
             match self.replica(&id, partition, broker)? {
-                Replica::Known(copy) => copies.push(copy),
+                Replica::Known(replica) => survivors.push(replica),
                 Replica::Missing(why) => {
                     missing.insert(broker, why);
                 }
             }
         }
 
-        // The sort is stable, so equal copies keep the order of the replicas.
-        copies.sort_by_key(|copy| (Reverse(copy.rank()), self.is_being_added(&id, copy.broker)));
-
-        let mut ranked = copies.iter().map(|copy| ElectableCopy {
-            copy: (*copy).clone(),
-            loss: self.loss(&id, partition, copy, &copies),
+        // The sort is stable, so equally good replicas keep the order of the replica list.
+        survivors.sort_by_key(|replica| {
+            (
+                Reverse(replica.rank()),
+                self.is_being_added(&id, replica.broker),
+            )
         });
-        let best = ranked.next().ok_or(RecoveryObstacle::NoCopy)?;
-        if self.is_being_added(&id, best.copy.broker) {
-            return Err(RecoveryObstacle::BestCopyIsBeingAdded);
+
+        let mut ranked = survivors.iter().map(|replica| ElectableReplica {
+            replica: (*replica).clone(),
+            loss: self.loss(&id, partition, replica, &survivors),
+        });
+        let best = ranked.next().ok_or(RecoveryObstacle::NoReplica)?;
+        if self.is_being_added(&id, best.replica.broker) {
+            return Err(RecoveryObstacle::BestReplicaIsBeingAdded);
         }
 
         let recovery = PartitionRecovery {
             partition: id,
             leader_epoch: partition.leader_epoch,
             replicas: partition.replicas.clone(),
-            awaited: partition.complete_copies().clone(),
+            awaited: partition.complete_replicas().clone(),
             best,
             others: ranked.collect(),
             missing,
@@ -161,7 +166,7 @@ impl Planner<'_> {
         Ok(recovery)
     }
 
-    /// Fails for a running broker whose copy cannot be ranked, because it may be the best one.
+    /// Fails for a running broker whose replica cannot be ranked, because it may be the best one.
     fn replica(
         &self,
         id: &PartitionId,
@@ -176,14 +181,14 @@ impl Planner<'_> {
         let registration = self.cluster.metadata.brokers.get(&broker);
         let why = match registration.map(|known| known.state) {
             Some(BrokerState::Active) => match self.current_response(id, partition, broker) {
-                Some(CopyResponse::Described(copy)) => return Ok(Replica::Known(copy)),
-                Some(CopyResponse::NoResponse) => MissingCopy::NoResponse,
-                Some(CopyResponse::Denied) => return Err(RecoveryObstacle::EpochsDenied),
+                Some(ReplicaResponse::Described(replica)) => return Ok(Replica::Known(replica)),
+                Some(ReplicaResponse::NoResponse) => MissingReplica::NoResponse,
+                Some(ReplicaResponse::Denied) => return Err(RecoveryObstacle::EpochsDenied),
                 None => return Err(RecoveryObstacle::NotReadYet(broker)),
             },
-            Some(BrokerState::Fenced | BrokerState::ShuttingDown) => MissingCopy::Down,
-            Some(BrokerState::Unregistered) => MissingCopy::Unregistered,
-            Some(BrokerState::Unknown) | None => MissingCopy::DownOrUnregistered,
+            Some(BrokerState::Fenced | BrokerState::ShuttingDown) => MissingReplica::Down,
+            Some(BrokerState::Unregistered) => MissingReplica::Unregistered,
+            Some(BrokerState::Unknown) | None => MissingReplica::DownOrUnregistered,
         };
         Ok(Replica::Missing(why))
     }
@@ -195,10 +200,10 @@ impl Planner<'_> {
         id: &PartitionId,
         partition: &Partition,
         broker: BrokerId,
-    ) -> Option<&CopyResponse> {
+    ) -> Option<&ReplicaResponse> {
         let readings = self.cluster.readings;
-        let reading = readings.copies.get(&broker)?;
-        let (epoch, response) = reading.copies.get(id)?;
+        let reading = readings.surviving_replicas.get(&broker)?;
+        let (epoch, response) = reading.replicas.get(id)?;
 
         let unfenced_at = readings.unfenced_at.get(&broker);
         let is_since_start = unfenced_at.is_none_or(|at| reading.sent_at >= *at);
@@ -214,24 +219,24 @@ impl Planner<'_> {
             .is_some_and(|moving| moving.adding.contains(&broker))
     }
 
-    /// Returns what the election of one of `copies` loses.
+    /// Returns what the election of one of `survivors` loses.
     ///
     /// The last high watermark that Tanist has read can be seconds old, so a log that reaches it
     /// may still lack records. Only `min.insync.replicas` can rule that out. Each acknowledged
-    /// record is on that many replicas, so if fewer are missing, the best copy has it. But a survivor
-    /// can have lost its log too. So the last ISR must be known, and its members count as missing
-    /// if their logs no longer reach the watermark.
+    /// record is on that many replicas, so if fewer are missing, the best replica has it. But a
+    /// survivor can have lost its log too. So the last ISR must be known, and its members count as
+    /// missing if their logs no longer reach the watermark.
     fn loss(
         &self,
         id: &PartitionId,
         partition: &Partition,
-        elected: &SurvivingCopy,
-        copies: &[&SurvivingCopy],
+        elected: &SurvivingReplica,
+        survivors: &[&SurvivingReplica],
     ) -> Loss {
         let readings = self.cluster.readings;
         let lacking = readings
             .acknowledged_but_missing(id, elected)
-            .max(gap_to_others(elected, copies));
+            .max(gap_to_others(elected, survivors));
         if lacking > 0 {
             return Loss::AtLeast(lacking);
         }
@@ -241,13 +246,13 @@ impl Planner<'_> {
             return Loss::Unknown;
         };
 
-        let members = copies
+        let members = survivors
             .iter()
-            .filter(|copy| readings.last_isrs.contains(id, copy.broker));
-        let (intact, damaged): (Vec<&SurvivingCopy>, Vec<_>) =
-            members.partition(|copy| copy.log_end_offset >= watermark);
-        let missing = partition.replicas.len() - copies.len() + damaged.len();
-        let is_best = copies.iter().all(|other| other.rank() <= elected.rank());
+            .filter(|replica| readings.last_isrs.contains(id, replica.broker));
+        let (intact, damaged): (Vec<&SurvivingReplica>, Vec<_>) =
+            members.partition(|replica| replica.log_end_offset >= watermark);
+        let missing = partition.replicas.len() - survivors.len() + damaged.len();
+        let is_best = survivors.iter().all(|other| other.rank() <= elected.rank());
 
         if missing < min_isr && is_best && !intact.is_empty() {
             Loss::Nothing
@@ -257,15 +262,15 @@ impl Planner<'_> {
     }
 }
 
-/// Returns how many acknowledged records a copy certainly lacks, according to the high watermarks
-/// of the other copies.
-fn gap_to_others(copy: &SurvivingCopy, copies: &[&SurvivingCopy]) -> u64 {
+/// Returns how many acknowledged records a replica certainly lacks, according to the high
+/// watermarks of the other replicas.
+fn gap_to_others(replica: &SurvivingReplica, survivors: &[&SurvivingReplica]) -> u64 {
     let mut gap = 0;
-    for other in copies {
-        let shared_until = if other.last_epoch > copy.last_epoch {
-            copy.log_end_offset.min(other.last_epoch_start)
+    for other in survivors {
+        let shared_until = if other.last_epoch > replica.last_epoch {
+            replica.log_end_offset.min(other.last_epoch_start)
         } else {
-            copy.log_end_offset
+            replica.log_end_offset
         };
         gap = gap.max(other.high_watermark.0.saturating_sub(shared_until.0));
     }
@@ -304,7 +309,7 @@ pub fn recovery_stop(
     }
 
     if leaders.is_empty() {
-        has_changed.then_some(ChangeRefusal::CopiesChanged)
+        has_changed.then_some(ChangeRefusal::SurvivingReplicasChanged)
     } else {
         Some(ChangeRefusal::OtherReplicaElected {
             partitions,
@@ -313,18 +318,18 @@ pub fn recovery_stop(
     }
 }
 
-/// Returns whether a replica that was silent when the plan was made has described its copy since.
+/// Returns whether a replica that was silent when the plan was made has described its log since.
 fn has_new_response(recovery: &PartitionRecovery, readings: &Readings) -> bool {
     recovery
-        .missing_because(MissingCopy::NoResponse)
+        .missing_because(MissingReplica::NoResponse)
         .filter_map(|broker| {
             readings
-                .copies
+                .surviving_replicas
                 .get(&broker)?
-                .copies
+                .replicas
                 .get(&recovery.partition)
         })
         .any(|(epoch, response)| {
-            *epoch == recovery.leader_epoch && *response != CopyResponse::NoResponse
+            *epoch == recovery.leader_epoch && *response != ReplicaResponse::NoResponse
         })
 }

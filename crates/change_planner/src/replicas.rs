@@ -172,15 +172,15 @@ impl Planner<'_> {
         for (id, partition) in &metadata.partitions {
             if partition.leader.is_none() && partition.replicas.contains(&broker) {
                 offline.push(*id);
-                awaited.extend(partition.complete_copies());
+                awaited.extend(partition.complete_replicas());
             }
         }
         if offline.is_empty() {
             return Ok(());
         }
 
-        awaited.retain(|copy| !metadata.is_active(*copy));
-        Err(ChangeRefusal::NoLeaderToCopyFrom {
+        awaited.retain(|replica| !metadata.is_active(*replica));
+        Err(ChangeRefusal::NoLeaderToFetchFrom {
             broker,
             partitions: self.named(offline),
             awaited,

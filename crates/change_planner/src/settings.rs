@@ -245,7 +245,7 @@ impl Planner<'_> {
                 Harm::Deletion => (Risk::DataLoss, self.deletion_warning(change)),
                 Harm::UncleanElection => (Risk::DataLoss, ChangeWarning::UncleanElections),
                 Harm::RefusedBatches => (Risk::Reversible, ChangeWarning::RefusesLargeBatches),
-                Harm::FewerCopies => (Risk::Reversible, ChangeWarning::FewerCopies),
+                Harm::FewerAcks => (Risk::Reversible, ChangeWarning::FewerAcks),
                 Harm::ManyFiles => (Risk::Reversible, ChangeWarning::ManyFiles),
                 Harm::RefusedTimestamps => (Risk::Reversible, ChangeWarning::RefusesTimestamps),
             };
@@ -254,10 +254,10 @@ impl Planner<'_> {
         }
 
         for change in &settings {
-            warnings.extend(self.no_copy_to_spare(change));
+            warnings.extend(self.no_replica_to_spare(change));
         }
         for change in &settings {
-            warnings.extend(self.forgotten_copies(change));
+            warnings.extend(self.forgotten_replicas(change));
         }
 
         let step = ChangeStep::ChangeSettings { settings };
@@ -326,9 +326,9 @@ impl Planner<'_> {
         value.or_else(|| self.default_value(name))?.parse().ok()
     }
 
-    /// Warns that Kafka forgets which copies of partitions without a leader are complete when
+    /// Warns that Kafka forgets which replicas of partitions without a leader are complete when
     /// `min.insync.replicas` changes (KIP-966).
-    fn forgotten_copies(&self, change: &SettingChange) -> Option<ChangeWarning> {
+    fn forgotten_replicas(&self, change: &SettingChange) -> Option<ChangeWarning> {
         let mut partitions = NamedPartitions::new();
         let mut brokers = BTreeSet::new();
         for (id, partition) in &self.cluster.metadata.partitions {
@@ -338,18 +338,18 @@ impl Planner<'_> {
                     .entry(topic.name.clone())
                     .or_default()
                     .insert(id.number);
-                brokers.extend(partition.complete_copies());
+                brokers.extend(partition.complete_replicas());
             }
         }
 
         let applies = change.name == MIN_ISR && !brokers.is_empty();
-        applies.then_some(ChangeWarning::ForgetsCompleteCopies {
+        applies.then_some(ChangeWarning::ForgetsCompleteReplicas {
             partitions,
             brokers,
         })
     }
 
-    fn no_copy_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
+    fn no_replica_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
         if change.name != MIN_ISR {
             return None;
         }
@@ -361,9 +361,9 @@ impl Planner<'_> {
                 .min()?,
         );
 
-        // A partition with one replica has no copy to spare with any value.
+        // A partition with one replica has none to spare with any value.
         (min_isr > 1 && replicas <= min_isr)
-            .then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
+            .then_some(ChangeWarning::NoReplicaToSpare { replicas, min_isr })
     }
 
     /// Returns the partitions for which this owner's `min.insync.replicas` counts.

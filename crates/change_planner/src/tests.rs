@@ -89,7 +89,7 @@ fn large_plan_contains_only_the_most_useful_moves() {
         partition: *partition,
         old: old.clone(),
         new: new.clone(),
-        copied_bytes: 0,
+        bytes_to_move: 0,
         repairs: None,
     };
 
@@ -142,7 +142,7 @@ fn new_replicas_go_to_unused_racks_under_a_throttle() {
 }
 
 #[test]
-fn small_topic_is_copied_without_a_throttle() {
+fn small_topic_is_reassigned_without_a_throttle() {
     check(
         &SMALL.replace("size 1000000000", "size 1000"),
         &replicas(3),
@@ -155,12 +155,12 @@ fn small_topic_is_copied_without_a_throttle() {
 }
 
 #[test]
-fn large_topic_is_copied_in_batches_with_short_settings() {
+fn large_topic_is_reassigned_in_batches_with_short_settings() {
     let cluster =
         "broker b1\nbroker b2\nbroker b3\np0..p4999 led b1 of 1,2 isr 1,2 min 1\nsize 1000000000\n";
     let plan = Cluster::parse(cluster).plan(&replicas(3)).unwrap();
     let mut throttled = BTreeSet::new();
-    let mut copied = 0;
+    let mut reassigned = 0;
     for step in &plan.steps {
         match step {
             ChangeStep::ChangeSettings { settings } => {
@@ -178,8 +178,8 @@ fn large_topic_is_copied_in_batches_with_short_settings() {
                     .collect();
             }
             ChangeStep::Reassign { partitions } => {
-                assert!(partitions.len() <= 10, "a batch copies at most 10 GB");
-                copied += partitions.len();
+                assert!(partitions.len() <= 10, "a batch moves at most 10 GB");
+                reassigned += partitions.len();
                 let is_throttled = |change: &ReplicaChange| {
                     throttled.contains(format!("{}:3", change.partition.number).as_str())
                 };
@@ -189,7 +189,7 @@ fn large_topic_is_copied_in_batches_with_short_settings() {
         }
     }
 
-    assert_eq!(copied, 5000);
+    assert_eq!(reassigned, 5000);
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn change_beside_a_dead_broker_waits_for_its_repair_before_kafka_4_3() {
         costly
           reassign p0 1,2,3->1,3 p1 1,3,4->1,4
           0 bytes
-          warning: NoCopyToSpare { replicas: 2, min_isr: 2 }
+          warning: NoReplicaToSpare { replicas: 2, min_isr: 2 }
     "#]]
     .assert_eq(&texts.join("\n"));
 
@@ -573,7 +573,7 @@ fn settings_are_checked_and_their_risk_is_known() {
         &expect![[r#"
         reversible
           set t1 min.insync.replicas -->2
-          warning: NoCopyToSpare { replicas: 2, min_isr: 2 }
+          warning: NoReplicaToSpare { replicas: 2, min_isr: 2 }
     "#]],
     );
 
@@ -1020,11 +1020,11 @@ fn settings_that_can_harm_clients_need_an_approval() {
             "5",
             Some(ChangeWarning::RefusesLargeBatches),
         ),
-        ("min.insync.replicas", "1", Some(ChangeWarning::FewerCopies)),
+        ("min.insync.replicas", "1", Some(ChangeWarning::FewerAcks)),
         (
             "min.insync.replicas",
             "3",
-            Some(ChangeWarning::NoCopyToSpare {
+            Some(ChangeWarning::NoReplicaToSpare {
                 replicas: 3,
                 min_isr: 3,
             }),
@@ -1099,7 +1099,7 @@ fn undo_restores_only_what_is_still_as_the_change_left_it() {
 }
 
 #[test]
-fn balanced_leaders_copy_nothing() {
+fn balanced_leaders_move_no_data() {
     let cluster = "broker b1\nbroker b2\np0..p3 led b1 of 1,2 isr 1,2 min 1\nsize 1000000000\n";
     check(
         cluster,
@@ -1187,14 +1187,14 @@ fn added_partitions_are_done_only_when_metadata_shows_them() {
     };
     let plan = cluster.plan(&request).unwrap();
     let next = |cluster: &Cluster| next_step(&plan, 1, cluster.metadata(), &[].into());
-    assert_eq!(next(&cluster), NextStep::Copying { partitions_left: 1 });
+    assert_eq!(next(&cluster), NextStep::Reassigning { partitions_left: 1 });
 
     cluster.finish(&plan.steps[0]);
     assert_eq!(next(&cluster), NextStep::Done);
 }
 
 #[test]
-fn cancelled_copies_begin_again_and_foreign_moves_stay() {
+fn cancelled_reassignments_begin_again_and_foreign_moves_stay() {
     let mut cluster = Cluster::parse(SMALL);
     let plan = cluster.plan(&replicas(3)).unwrap();
     let next = |cluster: &Cluster, steps_done| {
@@ -1209,19 +1209,22 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
     ));
 
     let NextStep::Send { index: 1, step } = next(&cluster, 1) else {
-        panic!("no copy")
+        panic!("no reassignment")
     };
 
     cluster.begin(&step);
-    assert_eq!(next(&cluster, 2), NextStep::Copying { partitions_left: 3 });
+    assert_eq!(
+        next(&cluster, 2),
+        NextStep::Reassigning { partitions_left: 3 }
+    );
     assert_eq!(
         next(&cluster, 1),
-        NextStep::Copying { partitions_left: 3 },
+        NextStep::Reassigning { partitions_left: 3 },
         "the response was lost"
     );
 
-    // A failover has changed the order, somebody has cancelled the copy, and a tool has moved
-    // another partition.
+    // A failover has changed the order, somebody has cancelled the reassignment, and a tool has
+    // moved another partition.
     cluster.set_replicas(0, &[2, 1]);
     cluster.set_replicas(1, &[1, 4]);
     let NextStep::Send {
@@ -1295,7 +1298,7 @@ fn drain_without_a_leader_names_the_awaited_broker() {
         Cluster::parse("broker b1 fenced\nbroker b2\nbroker b3\np0 led none of 1,2 isr 1\n");
     for broker in [1, 2].map(BrokerId) {
         let refusal = cluster.plan(&ChangeRequest::Drain { broker });
-        let Err(ChangeRefusal::NoLeaderToCopyFrom { awaited, .. }) = &refusal else {
+        let Err(ChangeRefusal::NoLeaderToFetchFrom { awaited, .. }) = &refusal else {
             panic!("{refusal:?}");
         };
         assert!(awaited.iter().eq(&[BrokerId(1)]));

@@ -1,5 +1,5 @@
-//! Lowers the limit of a copy while other replicas fall behind, and then stops it. Also finds the
-//! throttles that somebody else has set, before a change replaces them.
+//! Lowers the throttle of a reassignment while other replicas fall behind, and then stops it. Also
+//! finds the throttles that somebody else has set, before a change replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,18 +17,19 @@ use tanist_observe::readings::Readings;
 /// is behind. The same time must pass before the limit is halved again.
 const SLOWER_AFTER: Duration = Duration::from_secs(30);
 
-/// How long no replicas may be behind before the limit is doubled, or copying begins again.
+/// How long no replicas may be behind before the limit is doubled, or the reassignment begins
+/// again.
 const FASTER_AFTER: Duration = Duration::from_mins(5);
 
 /// Below this share of the planned limit, new replicas of busy partitions would never catch up, so
-/// copying stops.
+/// the reassignment stops.
 const LOWEST_SHARE: u64 = 8;
 
 /// Settings are read every 30 s, and later if a broker is busy. Until then, the throttle of a
 /// change that has just ended looks as if somebody else had set it.
 pub(super) const READ_WITHIN: Duration = Duration::from_mins(2);
 
-/// Whether other replicas have fallen behind since a copy began.
+/// Whether other replicas have fallen behind since a reassignment began.
 #[derive(Debug, Clone)]
 pub struct ThrottleWatch {
     /// The smallest number of partitions with replicas out of sync so far. These have another
@@ -41,8 +42,8 @@ pub struct ThrottleWatch {
 }
 
 impl ThrottleWatch {
-    /// Begins to watch. A copy that has just begun cannot have disturbed other replicas yet.
-    /// Replicas on `unstable` brokers do not count.
+    /// Begins to watch. A reassignment that has just begun cannot have disturbed other replicas
+    /// yet. Replicas on `unstable` brokers do not count.
     pub fn new(
         now: Timestamp,
         plan: &ChangePlan,
@@ -57,8 +58,8 @@ impl ThrottleWatch {
         }
     }
 
-    /// Returns the limit that should apply now, or `None` if copying should stop. `current` is the
-    /// limit that applies.
+    /// Returns the limit that should apply now, or `None` if the reassignment should stop.
+    /// `current` is the limit that applies.
     pub fn next_rate(
         &mut self,
         now: Timestamp,
@@ -239,8 +240,8 @@ mod tests {
         }
     }
 
-    /// Returns the changes of the limit with their times in seconds, and 0 if copying stops. Each
-    /// state of the cluster lasts 400 s.
+    /// Returns the changes of the limit with their times in seconds, and 0 if the reassignment
+    /// stops. Each state of the cluster lasts 400 s.
     fn rates(states: &[&str]) -> Vec<(u64, u64)> {
         let plan = plan();
         let at = |second: u64| Timestamp(0).plus(Duration::from_secs(second));
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_get_slower_and_stop_while_other_replicas_are_behind() {
+    fn reassignments_slow_down_and_stop_while_other_replicas_lag() {
         let well = "p1 led b1 of 1,2 isr 1,2\n";
         let behind = "p1 led b1 of 1,2 isr 1\n";
         assert_eq!(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::copy::is_throttle;
+use super::reassignment::is_throttle;
 use super::{MOVED_PARTITIONS_MAX, Planner, moved_partitions, plan_change, setting_changes};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
@@ -68,7 +68,7 @@ pub fn drains<'a>(
     drains
 }
 
-/// Refuses to undo a change that has not ended. Kafka would copy everything, and then copy it back.
+/// Refuses to undo a change that has not ended. Kafka would move everything, and then move it back.
 pub fn check_undo(
     request: &ChangeRequest,
     changes: &BTreeMap<ChangeId, Change>,

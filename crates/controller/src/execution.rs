@@ -16,7 +16,7 @@ use super::state::returns_leadership;
 use gap_read::GapRead;
 use loss_count::LossCount;
 use tanist_failover::guard::{GapBudget, recheck};
-use tanist_failover::timing::{COPIED_WITHIN, TRIAL_TIMEOUT};
+use tanist_failover::timing::{REPLICATED_WITHIN, TRIAL_TIMEOUT};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -659,7 +659,7 @@ impl PlanExecution {
         let now = context.now.at;
         if self.loss_count.is_complete()
             || self.delays_a_failover
-            || now.since(since) >= COPIED_WITHIN
+            || now.since(since) >= REPLICATED_WITHIN
         {
             return Some(self.finish(None));
         }
@@ -715,7 +715,7 @@ impl PlanExecution {
         if let Some(trial) = record.and_then(BrokerRecord::unpassed_trial) {
             let first_step = self.plan.steps.first()?.number;
             let partitions: PartitionSet = [trial.partition].into_iter().collect();
-            self.retract(first_step, &partitions, StepRefusal::NotCopied);
+            self.retract(first_step, &partitions, StepRefusal::NotReplicated);
             return Some(self.finish(None));
         }
 

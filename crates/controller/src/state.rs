@@ -343,7 +343,7 @@ impl State {
         )
     }
 
-    /// Returns whether a broker has lost a replica during an outage, or is still copying it
+    /// Returns whether a broker has lost a replica during an outage, or is still replicating it
     /// again.
     pub(super) fn lacks_replicas(&self, broker: BrokerId, metadata: &ClusterMetadata) -> bool {
         self.original_orders

@@ -13,7 +13,7 @@ const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
 /// How long clients need to find the new leaders after their connections were closed.
 const RECONNECT_TIME: Duration = Duration::from_secs(1);
 
-/// By default, a leader removes a follower that does not copy after 30 to 45 s.
+/// By default, a leader removes a follower that does not fetch after 30 to 45 s.
 const ISR_SHRINKS_AFTER: Duration = Duration::from_secs(40);
 
 /// What the time that clients wait depends on.
@@ -26,7 +26,7 @@ pub struct OutageFactors {
     pub moves_leadership: bool,
     pub has_fast_failover: bool,
     /// Whether all partitions work again when their leaders have removed the followers that do not
-    /// copy.
+    /// fetch.
     pub smaller_isr_helps: bool,
     /// `detect.timeout`
     pub timeout: Duration,

@@ -504,7 +504,7 @@ impl<'a> DryRun<'a> {
             .filter_map(|decision| snapshot.loads.get(&decision.broker))
             .collect();
         let waits = loads.iter().any(|load| {
-            load.partitions_led > 0 || (load.shared_isrs > 0 && failure.fault.stops_copying())
+            load.partitions_led > 0 || (load.shared_isrs > 0 && failure.fault.stops_fetching())
         });
         if !waits || failure.controllers == ControllersAfter::LoseMajority {
             return None;

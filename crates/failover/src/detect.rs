@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::policy::Policy;
 use super::votes::{self, VoteCount};
-use crate::timing::{COPIED_WITHIN, FENCED_WITHIN, KAFKA_FENCE_DELAY_MIN};
+use crate::timing::{FENCED_WITHIN, KAFKA_FENCE_DELAY_MIN, REPLICATED_WITHIN};
 pub use health::{BrokerHealth, ClusterHealth, Contact, Process};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::broker_record::BrokerOutage;
@@ -250,7 +250,7 @@ impl BrokerEvidence {
     fn is_far_behind(&self) -> bool {
         // An election writes many records at once, and a busy broker lacks them for a moment. That
         // must not turn a proxy with an old target into a crash.
-        if self.votes.needs_second_sign() && self.stalled_for < COPIED_WITHIN {
+        if self.votes.needs_second_sign() && self.stalled_for < REPLICATED_WITHIN {
             return false;
         }
 

@@ -10,11 +10,11 @@ use super::policy::Policy;
 use super::together::group;
 use super::votes::count_votes;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Plan, PlanDigest};
+use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
@@ -150,7 +150,7 @@ fn evaluate_group(
 }
 
 /// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own,
-/// because a lasting objection to one of them, or its uncopied records, must not hold back the
+/// because a lasting objection to one of them, or its unreplicated records, must not hold back the
 /// others.
 pub fn evaluate_together(
     group: &[Finding],
@@ -463,7 +463,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         stalled_followers: snapshot.stalled_followers.clone(),
         late_followers: snapshot.late_followers.clone(),
         stuck: snapshot.stuck.clone(),
-        not_copying: snapshot.not_copying.clone(),
+        not_fetching: snapshot.not_fetching.clone(),
         known_directories,
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),

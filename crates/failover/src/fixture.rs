@@ -215,7 +215,7 @@ impl SnapshotBuilder {
             stalled_followers: BTreeMap::new(),
             late_followers: BTreeSet::new(),
             stuck: Vec::new(),
-            not_copying: BTreeMap::new(),
+            not_fetching: BTreeMap::new(),
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),
         };

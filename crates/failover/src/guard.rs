@@ -5,7 +5,7 @@
 //! [`Objection`].
 
 mod context;
-mod copying;
+mod fetching;
 mod gaps;
 mod moves;
 mod steps;
@@ -20,17 +20,17 @@ use self::context::{
 };
 use self::gaps::{GapRuling, PlanGaps};
 use super::policy::{Mode, Policy};
-use super::timing::COPIED_WITHIN;
+use super::timing::REPLICATED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::broker_record::Suspicion;
-use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ClientTraffic, ReadScope};
 use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step};
+use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{Partition, PartitionSet};
@@ -50,7 +50,7 @@ type Objections = BTreeSet<Objection>;
 /// - the reason for a failover or failback still holds, and not too many brokers are unreachable,
 /// - no person has rejected such a plan for the broker,
 /// - no request without a response could conflict with the plan,
-/// - no partition gets a new leader while a member of its ISR cannot copy,
+/// - no partition gets a new leader while a member of its ISR cannot fetch,
 /// - the new leaders do not lack too many records,
 /// - each step matches the metadata, elects only replicas that may lead, and stays within the
 ///   limits for its size and for the replicas at risk.
@@ -81,7 +81,7 @@ pub fn guard(
     check_origin(plan, finding, &context, &mut objections);
     check_rejections(plan, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
-    objections.extend(copying::objection(&plan.steps, plan, &context));
+    objections.extend(fetching::objection(&plan.steps, plan, &context));
     for step in &plan.steps {
         check_partitions_are_read(step, snapshot, &mut objections);
         steps::check_broker_step(step, &context, &mut objections);
@@ -128,7 +128,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     }
 
     moves::recheck_moves(step, &context, &mut objections);
-    objections.extend(copying::objection(
+    objections.extend(fetching::objection(
         std::slice::from_ref(step),
         plan,
         &context,
@@ -142,7 +142,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
 /// What is left of the limit for deleted records while a plan runs.
 #[derive(Debug)]
 pub struct GapBudget {
-    approved: Option<CopyObstacle>,
+    approved: Option<ElectionObstacle>,
     /// What each step that has passed uses. A step is checked again if its intent has expired.
     excess_by_step: BTreeMap<u16, u64>,
 }
@@ -178,7 +178,7 @@ impl GapBudget {
 
     /// Returns whether a person has lifted the limit for this plan.
     pub fn is_loss_approved(&self) -> bool {
-        self.approved == Some(CopyObstacle::Gap)
+        self.approved == Some(ElectionObstacle::Gap)
     }
 
     /// Returns how much of the limit the steps of this plan have used.
@@ -210,7 +210,7 @@ fn required_approval(
         .map(|step| step.action.risk())
         .fold(plan.risk, Risk::max);
 
-    let blocking_followers = gap.or_else(|| copying::left_to_person(plan, context));
+    let blocking_followers = gap.or_else(|| fetching::left_to_person(plan, context));
     let approvals_min = u8::from(blocking_followers.is_some());
 
     match approvals_needed(plan, risk, context).max(approvals_min) {
@@ -261,7 +261,7 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
 /// limit.
 pub fn gap_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Option<u64> {
     match PlanGaps::of(plan, None, &GuardContext { snapshot, policy }).objection(plan, None)? {
-        Objection::CannotCopy(followers) => followers.records,
+        Objection::WouldStallOrTruncate(followers) => followers.records,
         _ => None,
     }
 }
@@ -273,9 +273,9 @@ pub fn gap_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Op
 /// silence: for all of `isolate.after`, the broker has fetched no metadata record and has joined no
 /// ISR, and it is in none now.
 ///
-/// If the broker still leads, it may have the only complete copy of a partition, and records that
-/// are not on its disk yet. If another broker has failed too, the cause may be the network or a
-/// shared storage, and Tanist would end one broker after the other. And a broker that is also a
+/// If the broker still leads, it may have the only complete replica of a partition, and records
+/// that are not on its disk yet. If another broker has failed too, the cause may be the network or
+/// a shared storage, and Tanist would end one broker after the other. And a broker that is also a
 /// controller may be needed for their majority.
 fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let Snapshot {
@@ -296,12 +296,12 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
 
     is_replaced
         && context.has_stalled_for(broker, limits.after)
-        && !partitions.any(|partition| may_be_last_copy(broker, partition))
+        && !partitions.any(|partition| may_be_last_replica(broker, partition))
         && !others.any(|other| shows_any_failure(*other, context))
         && limits.dispensable.contains(&broker)
 }
 
-fn may_be_last_copy(broker: BrokerId, partition: &Partition) -> bool {
+fn may_be_last_replica(broker: BrokerId, partition: &Partition) -> bool {
     // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
     partition.elr.contains(&broker) || partition.isr.iter().eq([&broker])
 }
@@ -632,7 +632,7 @@ fn check_second_sign(
         ClientTraffic::Unknown | ClientTraffic::None => seems_dead,
         // The broker may only pause. But it may also have died since these readings.
         ClientTraffic::Active(active_partitions) => {
-            let has_died = seems_dead && context.has_stalled_for(broker, COPIED_WITHIN);
+            let has_died = seems_dead && context.has_stalled_for(broker, REPLICATED_WITHIN);
             if !has_died {
                 objections.insert(Objection::ClientTraffic { active_partitions });
             }

@@ -58,9 +58,9 @@
 //! [`together`]. `tanist-observe` builds the snapshot before that. Afterwards, `tanist-controller`
 //! records the decision through Raft, and runs the plan if the mode allows it.
 
-mod copy_check;
 pub mod detect;
 pub mod evaluate;
+mod fetch_check;
 pub mod fixture;
 pub mod guard;
 pub mod plan;

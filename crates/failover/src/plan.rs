@@ -206,7 +206,7 @@ fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPla
     }
 
     match finding.kind {
-        // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.
+        // Its disk hangs, but it still fetches the metadata log, so Kafka never removes it.
         FindingKind::BrokerUnresponsive => Ok(draft.unregister()),
         // It is alive: only its clients cannot reach it, or it has just restarted.
         _ => Err(NoPlan::NothingAffected),
@@ -234,7 +234,7 @@ impl<'a> PlanBuilder<'a> {
         self.findings().map(|finding| finding.broker).collect()
     }
 
-    /// A broker that only fails to copy from others can still lead.
+    /// A broker that only fails to fetch from others can still lead.
     fn keeps_leadership(&self) -> bool {
         self.finding.kind == FindingKind::SlowFollower
     }

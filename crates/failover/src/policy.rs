@@ -125,11 +125,11 @@ const MODE_HELP: &str = "\
 \"observe\" only records what Tanist would do: start with it. \"approve\" asks a person \
 first, except to take back
 or end what a person has approved. \"auto\" makes changes at once that can be undone in \
-seconds, and copies
+seconds, and restores
 replicas that a failover has removed. It asks about all other changes.
 \"approve\" and \"auto\" use fast failovers (act.fast_failover), which have two risks. First, Kafka
 does not document their request: other forms of it have halted controllers, and a patch release
-can change it. Second, a race can remove the failed broker's replicas until Tanist has copied them
+can change it. Second, a race can remove the failed broker's replicas until Tanist has moved them
 back. It is estimated to be rare, but a proxy that resets idle connections makes it worse.";
 
 settings! {
@@ -216,8 +216,8 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ChangePolicy {
-        /// How much each broker may send and receive per second while a change copies replicas.
-        /// Tanist uses less while other replicas fall behind. A change that copies less than 100 MB
+        /// How much each broker may send and receive per second while a change moves replicas.
+        /// Tanist uses less while other replicas fall behind. A change that moves less than 100 MB
         /// has no limit. Lower it if clients become slower during a change.
         #[serde(rename = "throttle_bytes_per_s")]
         throttle: Bytes, default Bytes(50_000_000),

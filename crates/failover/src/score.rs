@@ -20,12 +20,12 @@ use super::timing::FENCED_WITHIN;
 use super::votes;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::failover::broker_record::Eligibility;
-use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{LogEndOffset, Reachability};
 use tanist_model::failover::plan::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndOffsetsAge, Promotion, Score,
 };
+use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{BrokerState, Partition, PartitionSet};
 
@@ -589,8 +589,9 @@ fn broker_candidate(
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
     // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
-    // But one that leads and is still suspected probably still fails: no follower has copied. So
-    // does a suspected one that cannot fetch either, because it is cut off in both directions.
+    // But one that leads and is still suspected probably still fails: no follower has fetched from
+    // it. So does a suspected one that cannot fetch either, because it is cut off in both
+    // directions.
     let only_fails_to_fetch = !is_suspected
         && votes::gray_failure(broker, snapshot, policy)
             .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);

@@ -25,11 +25,11 @@ pub const FENCED_WITHIN: Duration = DEFAULT_SESSION_TIMEOUT.saturating_add(Durat
 
 /// A follower that works has each record after this time, even if it had to wait once
 /// (`replica.fetch.backoff.ms`). So suspicious partitions are sampled this often.
-pub const COPIED_WITHIN: Duration = Duration::from_secs(1);
+pub const REPLICATED_WITHIN: Duration = Duration::from_secs(1);
 
 /// An offset stands still if two samples show it that are this far apart. Samples can be a little
 /// early.
-pub const STILL_MIN: Duration = COPIED_WITHIN.saturating_sub(Duration::from_millis(100));
+pub const STILL_MIN: Duration = REPLICATED_WITHIN.saturating_sub(Duration::from_millis(100));
 
 /// Two regular readings of the offsets are at least this far apart.
 pub const READING_GAP_MIN: Duration =
@@ -37,16 +37,16 @@ pub const READING_GAP_MIN: Duration =
 
 /// A high watermark that stands still for this long, although its leader has more records, holds
 /// producers up.
-pub const STOPPED_AFTER: Duration = COPIED_WITHIN.saturating_mul(3);
+pub const STOPPED_AFTER: Duration = REPLICATED_WITHIN.saturating_mul(3);
 
-/// How long the followers of a broker on trial may take to copy a record from it.
-pub const TRIAL_TIMEOUT: Duration = COPIED_WITHIN.saturating_mul(5);
+/// How long the followers of a broker on trial may take to fetch a record from it.
+pub const TRIAL_TIMEOUT: Duration = REPLICATED_WITHIN.saturating_mul(5);
 
 /// How long followers may need to find a few new leaders. They wait after each refused request.
-pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
+pub const SETTLES_WITHIN: Duration = REPLICATED_WITHIN.saturating_mul(7);
 
 /// How long a node looks for traffic that shows whether followers work: one reading and one sample.
-pub const PROOF_AWAITED_FOR: Duration = LOG_END_OFFSET_INTERVAL.saturating_add(COPIED_WITHIN);
+pub const PROOF_AWAITED_FOR: Duration = LOG_END_OFFSET_INTERVAL.saturating_add(REPLICATED_WITHIN);
 
 /// How long a healthy broker may hold back high watermarks after its start. By then, each of its
 /// replicas keeps up, or Kafka has dropped it from the ISR.
@@ -65,7 +65,7 @@ pub const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
 /// a change that has deleted records, and the third failure of a broker.
 pub const PAST_EVENT_SHOWN_FOR: Duration = Duration::from_hours(2);
 
-/// The default of `replica.lag.time.max.ms`. A leader then drops the followers that do not copy.
+/// The default of `replica.lag.time.max.ms`. A leader then drops the followers that do not fetch.
 pub const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 
 const _: () = {
@@ -92,7 +92,7 @@ const _: () = {
         "followers are still in sync at the deadline, also if its first and last readings are late"
     );
     assert!(
-        COPIED_WITHIN.as_millis() + STILL_MIN.as_millis() < STOPPED_AFTER.as_millis(),
-        "a follower that works is seen to copy before a wait counts against it"
+        REPLICATED_WITHIN.as_millis() + STILL_MIN.as_millis() < STOPPED_AFTER.as_millis(),
+        "a follower that works is seen to fetch before a wait counts against it"
     );
 };

@@ -449,9 +449,9 @@ pub fn is_slower_than_most(broker: BrokerId, snapshot: &Snapshot, policy: &Polic
     })
 }
 
-/// Returns whether a broker keeps copying late. That holds its failback, but does not count in a
-/// failover: the failed leader may be the reason, and the scores have each partition's own lag.
-pub fn copies_later_than_most(broker: BrokerId, snapshot: &Snapshot) -> bool {
+/// Returns whether a broker keeps replicating late. That holds its failback, but does not count in
+/// a failover: the failed leader may be the reason, and the scores have each partition's own lag.
+pub fn fetches_later_than_most(broker: BrokerId, snapshot: &Snapshot) -> bool {
     is_one_of_few(broker, snapshot, |broker| {
         snapshot.late_followers.contains(&broker)
     })

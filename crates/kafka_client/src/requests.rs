@@ -355,7 +355,8 @@ impl Exchange {
             .list_offsets(hosted, ReplicaSide::OwnLog, names)
             .await?;
 
-        // A leader's log end offsets alone would look as if its followers had copied everything.
+        // A leader's log end offsets alone would look as if its followers had replicated
+        // everything.
         let responses = self
             .list_offsets(led, ReplicaSide::HighWatermark, names)
             .await?;

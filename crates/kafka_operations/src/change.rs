@@ -476,7 +476,7 @@ mod tests {
         assert_eq!(
             state(&[1, 3, 2], Some(([1, 3, 2], 2))),
             AlreadyDone,
-            "the new replicas are being copied"
+            "the new replicas are catching up"
         );
 
         assert_eq!(

@@ -435,7 +435,7 @@ impl KnownCluster {
         let mut known = self.known();
         known.recent_reassignments.remove(&change.partition);
 
-        let only_removes = change.moves_replicas() && !change.copies_data();
+        let only_removes = change.moves_replicas() && !change.adds_replicas();
         if only_removes {
             let reassignment = OngoingReassignment {
                 replicas: change.from.clone(),
@@ -451,8 +451,8 @@ impl KnownCluster {
     /// Returns the partitions that are being reassigned, as far as this metadata knows.
     ///
     /// The controller lists reassignments, and a broker's metadata can be older. It then still
-    /// shows old and new replicas together, or a new replica whose copy was cancelled. A failover
-    /// would take these for the regular ones, and keep them.
+    /// shows old and new replicas together, or a new replica whose reassignment was cancelled. A
+    /// failover would take these for the regular ones, and keep them.
     pub(super) fn reassigning_in(
         &self,
         metadata: &ClusterMetadata,

@@ -4,12 +4,12 @@
 //! Each probe runs in a task of its own and uses its own connections, so a broker that hangs does
 //! not delay the others.
 
-mod copies;
 mod metadata;
 mod metadata_lag;
 mod pings;
 mod replicas;
 mod settings;
+mod surviving_replicas;
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,10 +1,11 @@
-//! Elects the best surviving copies of partitions without a leader.
+//! Elects the best surviving replicas of partitions without a leader.
 //!
 //! This is the only unclean election that Tanist requests (invariant 7), and it cannot be undone:
 //! within a second, the other replicas cut their logs to that of the new leader. The request names
-//! no broker, and Kafka takes the first replica that runs. So the step checks that the copies are
+//! no broker, and Kafka takes the first replica that runs. So the step checks that the replicas are
 //! still those that a person has approved, sorts them by rank, and reads that order back before it
-//! elects. If the best copy fails in the last moment, the second best wins, as the plan has said.
+//! elects. If the best replica fails in the last moment, the second best wins, as the plan has
+//! said.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::request::{ElectionKind, Reassignment, ReplicationFactorChange, Reply,
 use super::step_sender::{ApplyError, PeerPreference, SendLease, after_reorder};
 use super::timing::RECHECK_TIMEOUT;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::change::recovery::{MissingCopy, PartitionRecovery, RecoveryProgress};
+use tanist_model::change::recovery::{MissingReplica, PartitionRecovery, RecoveryProgress};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::kafka::metadata::{ClusterMetadata, Registration};
 
@@ -27,7 +28,7 @@ use tanist_model::kafka::metadata::{ClusterMetadata, Registration};
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl<N: Network> StepSender<N> {
-    /// Sends nothing if one of the partitions or copies has changed.
+    /// Sends nothing if one of the partitions or replicas has changed.
     pub(super) async fn recover(
         &self,
         recoveries: &[PartitionRecovery],
@@ -107,20 +108,20 @@ impl<N: Network> StepSender<N> {
         let mut planned: BTreeMap<BrokerId, BTreeMap<PartitionId, Option<Offset>>> =
             BTreeMap::new();
         for recovery in recoveries {
-            // A broker that was down and responds to pings again may have the best copy, whether or
-            // not it would tell its log end offset in time.
+            // A broker that was down and responds to pings again may have the best replica, whether
+            // or not it would tell its log end offset in time.
             let has_returned = recovery.missing.iter().any(|(broker, why)| {
-                *why != MissingCopy::NoResponse && self.client.known.responds(*broker)
+                *why != MissingReplica::NoResponse && self.client.known.responds(*broker)
             });
             if has_returned {
                 return Err(ApplyError::Stale(StepRefusal::Stale));
             }
 
             let known = recovery
-                .copies()
-                .map(|known| (known.copy.broker, Some(known.copy.log_end_offset)));
+                .survivors()
+                .map(|known| (known.replica.broker, Some(known.replica.log_end_offset)));
             let silent = recovery
-                .missing_because(MissingCopy::NoResponse)
+                .missing_because(MissingReplica::NoResponse)
                 .map(|broker| (broker, None));
             for (broker, log_end_offset) in known.chain(silent) {
                 planned
@@ -156,7 +157,7 @@ impl<N: Network> StepSender<N> {
             Ok(Reply::Offsets(reading)) => reading.log_end_offsets,
             _ if planned.values().all(Option::is_none) => return Ok(()),
             _ => {
-                let message = format!("{broker} did not confirm its copies in time");
+                let message = format!("{broker} did not confirm its replicas in time");
                 return Err(ApplyError::Unreachable(message));
             }
         };
@@ -199,7 +200,7 @@ impl<N: Network> StepSender<N> {
         Ok(())
     }
 
-    /// Waits until the metadata shows the copies in the order of their ranks, and then elects.
+    /// Waits until the metadata shows the replicas in the order of their ranks, and then elects.
     /// Returns the partitions that Kafka refused.
     async fn elect_first_replicas(
         &self,
@@ -214,7 +215,7 @@ impl<N: Network> StepSender<N> {
                 .await?;
             if recoveries
                 .iter()
-                .all(|recovery| has_copies_first(recovery, &metadata))
+                .all(|recovery| has_survivors_first(recovery, &metadata))
             {
                 break;
             }
@@ -244,8 +245,11 @@ fn replicas_of<'a>(recovery: &PartitionRecovery, metadata: &'a ClusterMetadata) 
         .map_or(&[], |partition| &partition.replicas)
 }
 
-fn has_copies_first(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> bool {
-    let ranked: Vec<BrokerId> = recovery.copies().map(|known| known.copy.broker).collect();
+fn has_survivors_first(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> bool {
+    let ranked: Vec<BrokerId> = recovery
+        .survivors()
+        .map(|known| known.replica.broker)
+        .collect();
     replicas_of(recovery, metadata).starts_with(&ranked)
 }
 
@@ -274,7 +278,7 @@ fn reorder_request(recoveries: &[&PartitionRecovery], attempt: usize) -> Option<
 /// later lists lack one of the brokers in doubt, and at last all of them.
 fn possible_orders(recovery: &PartitionRecovery) -> Vec<Vec<BrokerId>> {
     let in_doubt: Vec<BrokerId> = recovery
-        .missing_because(MissingCopy::DownOrUnregistered)
+        .missing_because(MissingReplica::DownOrUnregistered)
         .collect();
 
     let mut orders = vec![recovery.new_order()];

@@ -320,7 +320,7 @@ impl<N: Network> StepSender<N> {
             skip(&mut ready, &mut skipped, stale);
         }
 
-        // A new order would cancel a reassignment. A throttle can keep followers from copying in
+        // A new order would cancel a reassignment. A throttle can keep followers from fetching in
         // the new leader epoch, so a plan that knows the throttle must decide.
         let stale = ready
             .iter()

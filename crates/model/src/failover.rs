@@ -3,7 +3,6 @@
 //! from the plan on.
 
 pub mod broker_record;
-pub mod copying;
 pub mod decision;
 pub mod fast_failover;
 pub mod finding;
@@ -14,6 +13,7 @@ pub mod observation;
 pub mod outcome;
 pub mod outlook;
 pub mod plan;
+pub mod replication;
 pub mod review;
 pub mod ruling;
 pub mod snapshot;

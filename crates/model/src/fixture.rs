@@ -298,7 +298,7 @@ fn snapshot() -> Snapshot {
         stalled_followers: BTreeMap::new(),
         late_followers: BTreeSet::new(),
         stuck: Vec::new(),
-        not_copying: BTreeMap::new(),
+        not_fetching: BTreeMap::new(),
         constraints: ActiveConstraints::default(),
         missing: BTreeSet::new(),
     }
@@ -559,7 +559,7 @@ impl ChangeSummary {
             approvals: BTreeSet::new(),
             approvals_needed: 1,
             seconds_left: None,
-            copying: None,
+            reassigning: None,
             waits: None,
             throttle_bytes_per_s: None,
             by_assistant: false,

@@ -78,7 +78,7 @@ impl StoppedPartitions {
 impl Monitor {
     /// Adds to the controller's status what clients feel, and what they would feel next.
     /// `leaders_impacts` are those of Tanist's leader, which alone knows whether followers still
-    /// copy.
+    /// fetch.
     pub fn complete_status(
         &mut self,
         status: &mut StatusView,
@@ -108,7 +108,7 @@ impl Monitor {
         for row in metadata.partitions_with_topics() {
             match (failures.outlook(metadata, row).now, row.1.replicas.len()) {
                 (Availability::AtMinIsr, 1) => at_risk.one_replica += 1,
-                (Availability::AtMinIsr, _) => at_risk.no_copy_to_spare += 1,
+                (Availability::AtMinIsr, _) => at_risk.no_replica_to_spare += 1,
                 _ => {}
             }
         }
@@ -189,7 +189,7 @@ impl Monitor {
 
             // `None` is earlier than any time.
             impact.since_wall_ms = impact.since_wall_ms.min(since_wall_ms);
-            // If the same followers copy from no leader, the leaders are not the reason.
+            // If the same followers fetch from no leader, the leaders are not the reason.
             if impact.followers.is_disjoint(&failures.culprits.followers) {
                 impact.leaders.extend(
                     metadata
@@ -367,8 +367,8 @@ mod tests {
             )
         };
 
-        let at_risk = |no_copy_to_spare| PartitionsAtRisk {
-            no_copy_to_spare,
+        let at_risk = |no_replica_to_spare| PartitionsAtRisk {
+            no_replica_to_spare,
             one_replica: 1,
         };
 
@@ -397,12 +397,12 @@ mod tests {
     }
 
     #[test]
-    fn partition_without_leader_needs_its_last_copy() {
-        let last_copy = "broker b2 fenced\nbroker b3 fenced\np0 led none of 2,3 isr 3";
+    fn partition_without_leader_needs_its_last_replica() {
+        let last_replica = "broker b2 fenced\nbroker b3 fenced\np0 led none of 2,3 isr 3";
         let expected = "1 partition of t1 has no leader, so clients can neither write nor read, \
             because b3 is down. Start b3 with its disks if you can. Otherwise, recover first \
             (`tanist recover --broker b3`), and replace brokers or disks only afterwards.";
-        assert_eq!(impacts(&[last_copy], &[]), [expected]);
+        assert_eq!(impacts(&[last_replica], &[]), [expected]);
     }
 
     #[test]

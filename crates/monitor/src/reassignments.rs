@@ -9,15 +9,15 @@ use tanist_observe::readings::Readings;
 
 /// The reassignments in progress, and when each of them last made progress.
 #[derive(Debug, Default)]
-pub(super) struct Reassignments(BTreeMap<PartitionId, (CopyState, Timestamp)>);
+pub(super) struct Reassignments(BTreeMap<PartitionId, (ReplicationProgress, Timestamp)>);
 
-/// As long as this stays the same, nothing is copied.
+/// As long as this stays the same, nothing is replicated.
 #[derive(Debug, PartialEq, Eq)]
-struct CopyState {
+struct ReplicationProgress {
     replicas: Vec<BrokerId>,
     isr: BTreeSet<BrokerId>,
     /// The log end offsets of the replicas that are not in sync.
-    copied: Vec<Option<u64>>,
+    follower_offsets: Vec<Option<u64>>,
 }
 
 impl Reassignments {
@@ -41,13 +41,13 @@ impl Reassignments {
                 .replicas
                 .iter()
                 .filter(|broker| !partition.isr.contains(broker));
-            let copied = behind
+            let follower_offsets = behind
                 .map(|broker| log_end_offsets.get(id, *broker).map(|end| end.offset.0))
                 .collect();
-            let state = CopyState {
+            let state = ReplicationProgress {
                 replicas: partition.replicas.clone(),
                 isr: partition.isr.clone(),
-                copied,
+                follower_offsets,
             };
 
             if self.0.get(id).is_none_or(|(before, _)| *before != state) {

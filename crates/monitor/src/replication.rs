@@ -570,7 +570,7 @@ mod tests {
         }
     }
 
-    /// b2 has stopped to copy p0 at record 1,000.
+    /// b2 has stopped fetching p0 at record 1,000.
     fn lagging() -> Monitor {
         let text = format!(
             "{BROKERS}p0..p1 led b1 of 1,2 isr 1,2 min 1\n\

@@ -168,7 +168,7 @@ impl Monitor {
     }
 
     /// Returns the failures that Kafka's metadata may not show yet. Followers in the ISR that lag
-    /// count as not copying. Log end offsets that are older than `log_end_offset_age_max` do not
+    /// count as not fetching. Log end offsets that are older than `log_end_offset_age_max` do not
     /// count.
     pub fn fresh_failures(
         &self,
@@ -189,7 +189,7 @@ impl Monitor {
                     .is_some_and(|lag| lag.time >= LAGGING_AFTER)
             };
             for broker in partition.isr.iter().filter(is_behind) {
-                fresh.not_copying.entry(*id).or_default().insert(*broker);
+                fresh.not_fetching.entry(*id).or_default().insert(*broker);
             }
         }
 
@@ -220,7 +220,7 @@ impl Monitor {
     }
 }
 
-/// Returns an objection for each plan that runs, and for each change that copies replicas.
+/// Returns an objection for each plan that runs, and for each change that moves replicas.
 fn running_work(status: &StatusView) -> Vec<RestartObjection> {
     let mut reasons = Vec::new();
     let running = status
@@ -229,18 +229,24 @@ fn running_work(status: &StatusView) -> Vec<RestartObjection> {
         .filter(|plan| plan.state == PlanState::InFlight);
     reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
 
-    // The changes behind the first one have not begun to copy.
-    let copies = |change: &&ChangeSummary| {
+    // The changes behind the first one have not begun to move data.
+    let is_reassigning = |change: &&ChangeSummary| {
         change.status == ChangeStatus::Running
             && !matches!(change.waits, Some(ChangeWait::OtherChange(_)))
-            && change.copying.is_some_and(|(left, _)| left > 0)
+            && change.reassigning.is_some_and(|(left, _)| left > 0)
     };
-    reasons.extend(status.changes.iter().filter(copies).filter_map(|change| {
-        Some(RestartObjection::Copying {
-            change: change.id?,
-            seconds_left: change.seconds_left,
-        })
-    }));
+    reasons.extend(
+        status
+            .changes
+            .iter()
+            .filter(is_reassigning)
+            .filter_map(|change| {
+                Some(RestartObjection::Reassigning {
+                    change: change.id?,
+                    seconds_left: change.seconds_left,
+                })
+            }),
+    );
     reasons
 }
 
@@ -478,7 +484,7 @@ mod tests {
     fn restart_that_makes_nothing_worse_is_allowed() {
         check("p0 led none of 1,2,3 isr 1 min 2", &[]);
         check("p0 led b1 of 1,2,3 isr 1 elr 2,3 min 2", &[]);
-        // Nobody can copy from b1, so another leader helps.
+        // Nobody can fetch from b1, so another leader helps.
         let mut monitor = monitor("p0 led b1 of 1,2,3 isr 1,2,3 min 2");
         for (seconds, broker, offset) in [
             (90, 1, 100),
@@ -562,12 +568,12 @@ mod tests {
     }
 
     #[test]
-    fn change_that_copies_forbids_a_restart() {
+    fn change_that_moves_replicas_forbids_a_restart() {
         let monitor = monitor("p0 led b1 of 1,2,3 isr 1,2,3 min 2");
-        let ask = |copying, waits| {
+        let ask = |reassigning, waits| {
             let mut status = StatusView::empty();
             status.changes = vec![ChangeSummary {
-                copying,
+                reassigning,
                 waits,
                 ..ChangeSummary::sample(ChangeRequest::Drain {
                     broker: BrokerId(3),
@@ -576,7 +582,7 @@ mod tests {
             objections(&monitor, &status, Interruption::Accepted)
         };
 
-        assert_eq!(ask(Some((3, 8)), None), ["Copying"]);
+        assert_eq!(ask(Some((3, 8)), None), ["Reassigning"]);
         assert!(ask(Some((0, 8)), None).is_empty());
         assert!(
             ask(

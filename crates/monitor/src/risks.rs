@@ -11,7 +11,7 @@ use tanist_model::answer::status::StatusView;
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::copying::TightThrottle;
+use tanist_model::failover::replication::TightThrottle;
 use tanist_model::kafka::login::CertificateExpiry;
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Topic};
 use tanist_model::operator::query::{FailureTarget, Traffic};
@@ -25,7 +25,7 @@ use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::{CurrentMetadata, Readings};
 use tanist_observe::tight_throttles::throttle_after_election;
 
-/// A copy that waits for a throttle or for a restarting broker continues within minutes.
+/// A reassignment that waits for a throttle or for a restarting broker continues within minutes.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
 
 /// A certificate that expires within this time, and within this part of its lifetime, should have

@@ -357,7 +357,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
         .next()
         .unwrap();
 
-    // Producers send 1 MB/s. The disk of b2 hangs for most of the day, and b2 then copies
+    // Producers send 1 MB/s. The disk of b2 hangs for most of the day, and b2 then fetches
     // everything within a minute.
     let mut measure = |minutes: std::ops::RangeInclusive<u32>| {
         let mut at = START;
@@ -497,8 +497,8 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
             .collect()
     };
 
-    // The copy of partition 0 advances each minute, and that of partition 1 stops after five
-    // minutes.
+    // The reassignment of partition 0 advances each minute, and that of partition 1 stops after
+    // five minutes.
     for minute in 0..=20 {
         let at = START.plus(MINUTE * minute);
         let end = |offset: u32| LogEndOffset {

@@ -10,17 +10,17 @@ use std::time::Duration;
 use super::readings::{BrokerLogEndOffsets, Readings, per_replica};
 use tanist_failover::detect::BrokerHealth;
 use tanist_failover::policy::{METADATA_LAG_AGE_MAX, Policy};
-use tanist_failover::timing::COPIED_WITHIN;
+use tanist_failover::timing::REPLICATED_WITHIN;
 use tanist_failover::votes;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
-use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::{
     BrokerObservation, LOG_END_OFFSET_INTERVAL, LogEndOffset, ProbeError, ProbeKind, Report,
 };
+use tanist_model::failover::replication::{ElectionObstacle, StuckRemedy};
 use tanist_model::failover::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
 };
@@ -103,7 +103,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         stalled_followers: stalled_followers(readings),
         late_followers: readings.late_followers(inputs.now),
         stuck: stuck_by_remedy(readings),
-        not_copying: BTreeMap::new(),
+        not_fetching: BTreeMap::new(),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
         constraints: inputs.constraints.clone(),
@@ -115,7 +115,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     snapshot.unknown_gaps = unknown_gaps(&snapshot, inputs, policy);
     let without_logs = gaps_without_logs(&snapshot, inputs, policy);
     snapshot.gaps.extend(without_logs);
-    snapshot.not_copying = not_copying(&snapshot, policy);
+    snapshot.not_fetching = not_fetching(&snapshot, policy);
     snapshot
 }
 
@@ -144,7 +144,7 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
         let silent_for = votes::last_success_sent_ago(leader, snapshot, policy).unwrap_or_default();
         let oldest = inputs
             .now
-            .minus(silent_for + LOG_END_OFFSET_INTERVAL + COPIED_WITHIN);
+            .minus(silent_for + LOG_END_OFFSET_INTERVAL + REPLICATED_WITHIN);
         let log_end_offsets = readings.log_end_offsets.get(&leader);
 
         let mut behind = Vec::new();
@@ -261,18 +261,21 @@ fn stuck_by_remedy(readings: &Readings) -> Vec<(StuckRemedy, PartitionSet)> {
 }
 
 /// This needs all partitions, which the snapshot in a record no longer has.
-fn not_copying(snapshot: &Snapshot, policy: &Policy) -> BTreeMap<BrokerId, BTreeSet<CopyObstacle>> {
+fn not_fetching(
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BTreeMap<BrokerId, BTreeSet<ElectionObstacle>> {
     let mut brokers = BTreeMap::new();
     for (&broker, load) in &snapshot.loads {
         let mut causes = BTreeSet::new();
         if let Some(kind) = failure_as_follower(broker, snapshot, policy) {
-            causes.insert(CopyObstacle::Finding(kind));
+            causes.insert(ElectionObstacle::Finding(kind));
         }
 
         let gets_writes =
             load.partitions_led > 0 && load.bytes_in_per_sec.is_some_and(|rate| rate > 0);
         if gets_writes && has_left_isrs(broker, load, snapshot) {
-            causes.insert(CopyObstacle::LeftIsrs);
+            causes.insert(ElectionObstacle::LeftIsrs);
         }
 
         if !causes.is_empty() {
@@ -308,7 +311,7 @@ fn failure_as_follower(
 /// Returns whether a broker has dropped out of ISRs, and is an in-sync follower only of idle
 /// partitions, from which Kafka never drops it.
 fn has_left_isrs(broker: BrokerId, load: &BrokerLoad, snapshot: &Snapshot) -> bool {
-    // If Tanist has taken it out for another reason, the ISRs do not show whether it can copy.
+    // If Tanist has taken it out for another reason, the ISRs do not show whether it can fetch.
     let was_taken_out = snapshot.outage(broker).is_some_and(|outage| {
         outage.cause != FindingKind::SlowFollower && !outage.removed_from_isr.is_empty()
     });
@@ -454,7 +457,11 @@ fn missing(
             .log_end_offsets
             .get(broker)
             .is_some_and(|known| {
-                known.was_empty_since(inputs.now.minus(LOG_END_OFFSET_INTERVAL + COPIED_WITHIN))
+                known.was_empty_since(
+                    inputs
+                        .now
+                        .minus(LOG_END_OFFSET_INTERVAL + REPLICATED_WITHIN),
+                )
             });
         if holds && !responded.contains(broker) && !awaits_first_round {
             missing.insert(MissingData::LogEndOffsets(*broker));

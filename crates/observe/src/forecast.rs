@@ -75,7 +75,7 @@ impl FreshFailures {
         }
     }
 
-    /// Corrects a consequence for the followers that a throttle keeps from copying if `leader`
+    /// Corrects a consequence for the followers that a throttle keeps from fetching if `leader`
     /// leads in the end. Kafka takes them out of the ISR. A throttle counts only if the traffic is
     /// measured, so the caller must say that the effect of the others is not known.
     pub fn under_throttles(
@@ -96,7 +96,7 @@ impl FreshFailures {
                     !throttle.is_unmeasured && throttle.holds_back(*member, id, partition)
                 })
         };
-        let (held_back, copying): (Vec<BrokerId>, Vec<BrokerId>) = partition
+        let (held_back, fetching): (Vec<BrokerId>, Vec<BrokerId>) = partition
             .isr
             .iter()
             .copied()
@@ -106,7 +106,7 @@ impl FreshFailures {
             return consequence;
         }
 
-        let then = availability_with(copying.len(), row);
+        let then = availability_with(fetching.len(), row);
         match consequence {
             Consequence::Worse(other) | Consequence::Same(other) if then < other => {
                 Consequence::Worse(then)
@@ -166,7 +166,7 @@ impl FreshFailures {
         let mut involved: Vec<usize> = Vec::new();
         for row in metadata.partitions_with_topics() {
             let (id, partition, _) = row;
-            let awaited = self.not_copying.get(id).into_iter().flatten();
+            let awaited = self.not_fetching.get(id).into_iter().flatten();
             involved.clear();
             involved.extend(
                 partition
@@ -411,9 +411,9 @@ mod tests {
         }
     }
 
-    /// Forecasts the failure of b1 while b2 is down, and while these followers do not copy
+    /// Forecasts the failure of b1 while b2 is down, and while these followers do not fetch
     /// partition 0.
-    fn check_fresh(partition: &str, down: &[i32], not_copying: &[i32], expected: [usize; 4]) {
+    fn check_fresh(partition: &str, down: &[i32], not_fetching: &[i32], expected: [usize; 4]) {
         let metadata = parse(&format!("{RACKS}p0 {partition}")).0.metadata;
         let brokers = |ids: &[i32]| {
             ids.iter()
@@ -422,7 +422,7 @@ mod tests {
                 .collect::<BTreeSet<BrokerId>>()
         };
         let id = *metadata.partitions.keys().next().unwrap();
-        let stuck = [(id, brokers(not_copying))].into();
+        let stuck = [(id, brokers(not_fetching))].into();
         let troubles = down
             .iter()
             .map(|id| (BrokerId(*id), BrokerTrouble::Down))
@@ -430,7 +430,7 @@ mod tests {
 
         let fresh = FreshFailures {
             troubles,
-            not_copying: stuck,
+            not_fetching: stuck,
             ..FreshFailures::default()
         };
         let Forecast {
@@ -443,12 +443,12 @@ mod tests {
         let counts = [offline, under_min_isr, at_min_isr, relieved].map(|list| list.len());
         assert_eq!(
             counts, expected,
-            "{partition}, {down:?} down, {not_copying:?} do not copy"
+            "{partition}, {down:?} down, {not_fetching:?} do not fetch"
         );
     }
 
     #[test]
-    fn leader_from_which_nobody_copies_stops_each_partition_that_it_gets() {
+    fn leader_from_which_nobody_fetches_stops_each_partition_that_it_gets() {
         let lines = "p0 led b2 of 2,1,3 isr 1,2,3 min 2\np1 led b1 of 1,2,3 isr 1 elr 2,3 min 2\n";
         let metadata = parse(&format!("{RACKS}{lines}")).0.metadata;
         let culprits = ReplicationCulprits {
@@ -469,7 +469,7 @@ mod tests {
         assert_eq!(
             without(1).relieved.len(),
             1,
-            "b2 or b3 can lead p1, and the other one copies from it"
+            "b2 or b3 can lead p1, and the other one fetches from it"
         );
     }
 
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_of_a_follower_that_does_not_copy_is_a_relief() {
+    fn failure_of_a_follower_that_does_not_fetch_is_a_relief() {
         check_fresh("led b2 of 1,2,3 isr 1,2,3 min 2", &[], &[1], [0, 0, 0, 1]);
         check_fresh("led b2 of 1,2,3 isr 1,2,3 min 2", &[], &[3], [0, 1, 0, 0]);
     }

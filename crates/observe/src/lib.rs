@@ -15,6 +15,6 @@ pub mod fresh_log_end_offsets;
 pub mod partition_health;
 pub mod readiness;
 pub mod readings;
-pub mod throttled_copies;
+pub mod slow_replication;
 pub mod tight_throttles;
 pub mod tracker;

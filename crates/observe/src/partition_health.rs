@@ -14,7 +14,7 @@ use tanist_model::answer::impact::{Availability, BrokerTrouble};
 use tanist_model::answer::status::BrokerView;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::pairs;
-use tanist_model::failover::copying::ExhaustedThrottle;
+use tanist_model::failover::replication::ExhaustedThrottle;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet, PartitionWithTopic};
 
 /// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges
@@ -24,7 +24,8 @@ pub struct FreshFailures {
     pub troubles: BTreeMap<BrokerId, BrokerTrouble>,
     /// Followers for which writes with `acks=all` wait.
     #[serde(with = "pairs")]
-    pub not_copying: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
+    #[serde(rename = "not_copying")]
+    pub not_fetching: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
     pub culprits: ReplicationCulprits,
     /// They show only after an election.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -46,7 +47,7 @@ pub struct UnhealthyPartition {
     /// The replicas that are not in sync or do not work.
     pub missing: Vec<BrokerId>,
     /// The brokers with all acknowledged records.
-    pub copies: BTreeSet<BrokerId>,
+    pub complete_replicas: BTreeSet<BrokerId>,
     pub blame: Blame,
 }
 
@@ -58,17 +59,17 @@ pub struct Blame {
     pub down: BTreeSet<BrokerId>,
     /// They run, but are not in sync.
     pub followers: BTreeSet<BrokerId>,
-    /// The leader, if no broker copies from it.
+    /// The leader, if no broker fetches from it.
     pub leader: Option<BrokerId>,
 }
 
-/// The brokers that are to blame if followers do not copy, although all of them run.
-/// `readings/copying.rs` has the rules.
+/// The brokers that are to blame if followers do not fetch, although all of them run.
+/// `readings/fetching.rs` has the rules.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ReplicationCulprits {
-    /// Other brokers do not copy from these leaders.
+    /// Other brokers do not fetch from these leaders.
     pub leaders: BTreeSet<BrokerId>,
-    /// These followers do not copy from other brokers.
+    /// These followers do not fetch from other brokers.
     pub followers: BTreeSet<BrokerId>,
 }
 
@@ -96,10 +97,10 @@ impl FreshFailures {
             } else {
                 excused.extend(running.into_iter().map(|follower| (waiting.id, follower)));
             }
-            failures.not_copying.insert(waiting.id, stuck);
+            failures.not_fetching.insert(waiting.id, stuck);
         }
 
-        let blamed = readings.copy_table.blame(|pair, id| {
+        let blamed = readings.fetch_table.blame(|pair, id| {
             !failures.is_down(pair.leader)
                 && !failures.is_down(pair.follower)
                 && !excused.contains(&(*id, pair.follower))
@@ -133,7 +134,7 @@ impl FreshFailures {
     }
 
     fn is_stuck(&self, id: &PartitionId, follower: BrokerId) -> bool {
-        self.not_copying
+        self.not_fetching
             .get(id)
             .is_some_and(|stuck| stuck.contains(&follower))
     }
@@ -172,7 +173,7 @@ impl FreshFailures {
             id: *id,
             availability,
             missing,
-            copies: partition.complete_copies().clone(),
+            complete_replicas: partition.complete_replicas().clone(),
             blame,
         })
     }
@@ -211,7 +212,7 @@ impl FreshFailures {
 
         let works = |broker: &&BrokerId| !fails(**broker) && !self.is_down(**broker);
         let left = partition.isr.iter().filter(works);
-        let copying = left.clone().filter(|broker| !self.is_stuck(id, **broker));
+        let fetching = left.clone().filter(|broker| !self.is_stuck(id, **broker));
         let eligible = partition
             .elr
             .iter()
@@ -225,7 +226,7 @@ impl FreshFailures {
         let mut followers = partition.isr.iter().filter(|broker| **broker != leader);
 
         let in_sync = if works(&&leader) {
-            copying.count()
+            fetching.count()
         } else if let Some(successor) = successors.next()
             && self.culprits.leaders.contains(successor)
         {
@@ -233,9 +234,9 @@ impl FreshFailures {
         } else if self.culprits.leaders.contains(&leader) {
             left.chain(eligible.clone()).collect::<BTreeSet<_>>().len()
         } else if followers.any(|follower| self.is_in_sync(id, partition, *follower)) {
-            copying.count()
+            fetching.count()
         } else {
-            // No follower copies, so the leader is the reason. They can copy again when another
+            // No follower fetches, so the leader is the reason. They can fetch again when another
             // broker leads.
             left.count()
         };
@@ -255,7 +256,7 @@ impl FreshFailures {
     }
 
     /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not
-    /// copy, also if the brokers fail for which `fails` is true. If it still sends heartbeats,
+    /// fetch, also if the brokers fail for which `fails` is true. If it still sends heartbeats,
     /// Kafka removes it from the ISR only after 30 to 45 s.
     ///
     /// A leader also waits for a follower that is about to join the ISR. Under a replication
@@ -265,7 +266,7 @@ impl FreshFailures {
         (id, partition, _): PartitionWithTopic<'_>,
         fails: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        if self.troubles.is_empty() && self.not_copying.is_empty() {
+        if self.troubles.is_empty() && self.not_fetching.is_empty() {
             return false;
         }
 
@@ -300,7 +301,7 @@ impl FreshFailures {
             // have to.
             None => {
                 blame.down = partition
-                    .complete_copies()
+                    .complete_replicas()
                     .iter()
                     .copied()
                     .filter(is_down)
@@ -310,7 +311,7 @@ impl FreshFailures {
                 }
             }
             Some(leader) if self.is_unusable(leader) => blame.down = [leader].into(),
-            // Brokers that return could not copy from this leader either.
+            // Brokers that return could not fetch from this leader either.
             Some(leader) if self.culprits.leaders.contains(&leader) => blame.leader = Some(leader),
             Some(_) => {
                 for broker in missing {

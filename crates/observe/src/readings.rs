@@ -1,8 +1,8 @@
 //! The newest readings of the whole cluster that one node has.
 
-mod copying;
 mod daily_traffic;
 mod disks;
+mod fetching;
 mod last_isrs;
 mod log_dirs;
 mod log_end_offsets;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::copying::CopyTable;
+use self::fetching::FetchTable;
 use self::lost_records::Acknowledged;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::answer::advice::KafkaTimeout;
@@ -29,13 +29,13 @@ use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::recovery::SurvivingCopy;
+use tanist_model::change::recovery::SurvivingReplica;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
-    BrokerSettings, CopiesReading, Fact, LOG_END_OFFSET_INTERVAL, LogDirsReading, LogEndOffset,
-    MetadataReading, Observation, OffsetsReading, ProbeError, ProbeKind, ProbeRequest,
-    QuorumReading, ReadScope, TopicSettings,
+    BrokerSettings, Fact, LOG_END_OFFSET_INTERVAL, LogDirsReading, LogEndOffset, MetadataReading,
+    Observation, OffsetsReading, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope,
+    SurvivingReplicasReading, TopicSettings,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
 use tanist_model::kafka::hidden::HiddenPartitions;
@@ -45,15 +45,15 @@ use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
 use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
 
-pub(super) use self::copying::GrayEvidence;
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
+pub(super) use self::fetching::GrayEvidence;
 pub use self::last_isrs::LastIsrs;
 pub use self::log_dirs::BrokerLogDirs;
 pub(super) use self::log_end_offsets::ReplicaLogEndOffset;
 pub use self::log_end_offsets::{BrokerLogEndOffsets, IDLE_AFTER};
 pub use self::response_times::ResponseTimes;
-pub(super) use self::waiting_writes::UncopiedRecords;
+pub(super) use self::waiting_writes::UnfetchedRecords;
 pub use self::waiting_writes::WaitingPartition;
 
 /// An alert shows lost records for this time.
@@ -71,11 +71,11 @@ pub struct Readings {
     pub metadata: Option<CurrentMetadata>,
     pub log_end_offsets: BTreeMap<BrokerId, BrokerLogEndOffsets>,
     /// The replicas of partitions without a leader.
-    pub copies: BTreeMap<BrokerId, CopiesReading>,
+    pub surviving_replicas: BTreeMap<BrokerId, SurvivingReplicasReading>,
     pub last_isrs: LastIsrs,
     /// By leader.
     waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
-    pub(crate) copy_table: CopyTable,
+    pub(crate) fetch_table: FetchTable,
     /// Stuck partitions that have had their election, with the high watermark of that time.
     elected_while_stuck: BTreeMap<PartitionId, Offset>,
     /// Partitions whose writes waited when they got another leader, with the high watermark of that
@@ -109,7 +109,7 @@ pub struct Readings {
     /// its effect.
     throttle_eased_at: Timestamp,
     /// The brokers that have recently finished a new replica of a throttled topic, and when.
-    throttled_copy_at: BTreeMap<BrokerId, Timestamp>,
+    throttled_reassignment_at: BTreeMap<BrokerId, Timestamp>,
     /// The release that each broker ran when it last responded.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// When this node last saw each broker become active. Brokers that were active from the start
@@ -159,15 +159,19 @@ impl Readings {
         self.acknowledged.high_watermark(partition)
     }
 
-    /// Returns how many records below [`Self::last_high_watermark`] a copy certainly lacks.
-    pub fn acknowledged_but_missing(&self, partition: &PartitionId, copy: &SurvivingCopy) -> u64 {
+    /// Returns how many records below [`Self::last_high_watermark`] a replica certainly lacks.
+    pub fn acknowledged_but_missing(
+        &self,
+        partition: &PartitionId,
+        replica: &SurvivingReplica,
+    ) -> u64 {
         // A log without epochs is compared only by its end.
-        let epoch = copy.last_epoch.unwrap_or(LeaderEpoch(i32::MAX));
+        let epoch = replica.last_epoch.unwrap_or(LeaderEpoch(i32::MAX));
         self.acknowledged.lacking(
             partition,
             LeaderEpochEnd {
                 epoch,
-                end: copy.log_end_offset,
+                end: replica.log_end_offset,
             },
         )
     }
@@ -270,8 +274,9 @@ impl Readings {
             Fact::Offsets(reading) => self.note_offsets(reading),
             Fact::Sample(reading) => self.note_sample(reading),
             Fact::LogDirs(reading) => self.note_log_dirs(reading),
-            Fact::Copies(reading) => {
-                self.copies.insert(reading.broker, reading.clone());
+            Fact::SurvivingReplicas(reading) => {
+                self.surviving_replicas
+                    .insert(reading.broker, reading.clone());
             }
             Fact::Reassignments {
                 sent_at,
@@ -362,7 +367,8 @@ impl Readings {
         self.note_inherited_waits(&metadata, confirmed_at);
         self.log_end_offsets
             .retain(|broker, _| loads.contains_key(broker));
-        self.copies.retain(|broker, _| loads.contains_key(broker));
+        self.surviving_replicas
+            .retain(|broker, _| loads.contains_key(broker));
         for (leader, writes) in &mut self.waiting_writes {
             writes.retain_led(*leader, &metadata);
         }
@@ -395,7 +401,7 @@ impl Readings {
             loads,
         });
         if let Some(before) = before {
-            self.note_throttled_copies(&before.metadata, confirmed_at);
+            self.note_throttled_reassignments(&before.metadata, confirmed_at);
         }
         self.note_waits();
     }
@@ -587,16 +593,16 @@ impl Readings {
         }
 
         self.note_progress(reading);
-        self.note_copying(broker);
+        self.note_fetches(broker);
         self.note_waits();
     }
 
     /// Returns the partitions whose leader had records after the high watermark when it was read
     /// last.
-    pub(super) fn uncopied_records(&self) -> impl Iterator<Item = UncopiedRecords> {
+    pub(super) fn unfetched_records(&self) -> impl Iterator<Item = UnfetchedRecords> {
         self.waiting_writes
             .iter()
-            .flat_map(|(leader, writes)| writes.uncopied(*leader))
+            .flat_map(|(leader, writes)| writes.unfetched(*leader))
     }
 
     /// Returns the last log end offset of a replica, and when it was requested.
@@ -616,7 +622,7 @@ impl Readings {
 
         let mut gaps = Vec::new();
         for (&leader, writes) in &self.waiting_writes {
-            for UncopiedRecords { id, .. } in writes.uncopied(leader) {
+            for UnfetchedRecords { id, .. } in writes.unfetched(leader) {
                 let partition = match metadata.partitions.get(&id) {
                     Some(partition) if partition.leader == Some(leader) => partition,
                     _ => continue,
@@ -664,10 +670,10 @@ impl Readings {
         {
             logs.extend(self.replicas_of(follower).filter(|log| {
                 let topic = metadata.topics.get(&log.id.topic);
-                let is_copied = metadata.partitions.get(&log.id).is_some_and(|partition| {
+                let is_follower = metadata.partitions.get(&log.id).is_some_and(|partition| {
                     partition.leader == Some(leader) && partition.isr.contains(&follower)
                 });
-                is_copied && topic.is_none_or(|topic| !topic.internal)
+                is_follower && topic.is_none_or(|topic| !topic.internal)
             }));
         }
 
@@ -693,9 +699,9 @@ impl Readings {
             .flat_map(BrokerLogEndOffsets::replicas)
     }
 
-    /// Returns the partitions that a broker has copied from their present leader after this time,
+    /// Returns the partitions that a broker has fetched from their present leader after this time,
     /// each with that leader.
-    pub fn copied_by(
+    pub fn fetched_by(
         &self,
         follower: BrokerId,
         after: Timestamp,
@@ -706,7 +712,7 @@ impl Readings {
                 let partition = self.metadata()?.partitions.get(&replica.id)?;
                 let leader = partition.leader.filter(|leader| *leader != follower)?;
                 replica
-                    .has_copied_after(after, partition)
+                    .has_fetched_after(after, partition)
                     .then_some((replica.id, leader))
             })
     }

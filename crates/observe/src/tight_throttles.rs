@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::partition_health::UnhealthyPartition;
 use tanist_model::answer::impact::Availability;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::{ExhaustedThrottle, TightThrottle};
+use tanist_model::failover::replication::{ExhaustedThrottle, TightThrottle};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
-/// Returns the throttles that would keep members of an ISR from copying from a new leader. Only the
-/// members count for which `matters` is true.
+/// Returns the throttles that would keep members of an ISR from fetching from a new leader. Only
+/// the members count for which `matters` is true.
 pub fn throttle_after_election(
     throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
     metadata: &ClusterMetadata,
@@ -35,7 +35,7 @@ pub fn throttle_after_election(
 /// Returns the throttles of the replicas without which these partitions refuse writes.
 ///
 /// It does not matter whether a throttle is used up at this moment, because the outage itself has
-/// lowered the traffic, and the replicas have to copy what they have missed too.
+/// lowered the traffic, and the replicas have to fetch what they have missed too.
 pub fn throttle_in_outage<'a>(
     throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
     metadata: &ClusterMetadata,

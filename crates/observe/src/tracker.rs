@@ -161,7 +161,7 @@ impl BrokerTracker {
             Fact::LogDirs(_)
             | Fact::Sample(_)
             | Fact::FreshLogEndOffsets(_)
-            | Fact::Copies(_)
+            | Fact::SurvivingReplicas(_)
             | Fact::Forwarded { .. }
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }

@@ -367,7 +367,7 @@ pub fn set(name: &str, value: Option<&str>) -> Text {
     })
 }
 
-/// Offers `tanist change balance`, without a limit on the copied bytes.
+/// Offers `tanist change balance`, without a limit on the moved bytes.
 pub fn balance(what: BalanceGoal) -> Text {
     change(&ChangeRequest::Balance {
         what,

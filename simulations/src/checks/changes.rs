@@ -142,7 +142,7 @@ impl Checks {
         }
     }
 
-    /// Checks that only a demotion passes a change that has begun, and only one that copies nothing.
+    /// Checks that only a demotion passes a change that has begun, and only one that moves nothing.
     /// The older change must not elect the demoted broker afterwards.
     pub(super) fn check_passing(
         &self,
@@ -186,8 +186,9 @@ impl Checks {
                 && moves_partitions(&other)
                 && !is_demotion(other);
             let mut remaining = other.plan.steps.iter().skip(other.steps_done.into());
-            let has_copies_left = remaining.any(|step| matches!(step, ChangeStep::Reassign { .. }));
-            if is_passed && (!is_demotion(change) || has_copies_left) {
+            let has_reassignments_left =
+                remaining.any(|step| matches!(step, ChangeStep::Reassign { .. }));
+            if is_passed && (!is_demotion(change) || has_reassignments_left) {
                 scene.fail("9", Some(node), format!("{id} passes {other_id}"))?;
             }
         }
@@ -283,7 +284,7 @@ impl Checks {
     }
 
     /// Returns whether these are the initial replicas of the partition, or those that a requested
-    /// change has given to it. If Kafka stops copying, it changes their order.
+    /// change has given to it. If Kafka stops the reassignment, it changes their order.
     pub(crate) fn has_wanted_replicas(
         &self,
         id: PartitionId,

@@ -309,7 +309,7 @@ fn partition_limit(deleted: &Truncation, kafka: &Kafka) -> u64 {
         .fold(PARTITION_RECORDS_MIN, u64::max)
 }
 
-/// Kafka elects at once if a step takes the leader's replica away, and has nothing to copy.
+/// Kafka elects at once if a step takes the leader's replica away, and has nothing to replicate.
 fn leaders_after_removals(scene: Scene<'_>, step: &Step) -> Vec<(PartitionId, BrokerId)> {
     let Action::Change(ChangeStep::Reassign { partitions }) = &step.action else {
         return Vec::new();
@@ -320,7 +320,7 @@ fn leaders_after_removals(scene: Scene<'_>, step: &Step) -> Vec<(PartitionId, Br
         .iter()
         .filter(|change| {
             let leader = truth.leader(change.partition);
-            !change.copies_data() && leader.is_some_and(|leader| !change.to.contains(&leader))
+            !change.adds_replicas() && leader.is_some_and(|leader| !change.to.contains(&leader))
         })
         .filter_map(|change| Some((change.partition, *change.to.first()?)))
         .collect()

@@ -821,7 +821,7 @@ mod tests {
         assert_eq!(
             sends(Some(ids(&[4, 2, 3]))),
             None,
-            "broker 4 gets a copy before it leads"
+            "broker 4 gets a replica before it leads"
         );
         assert_eq!(sends(Some(ids(&[4, 3, 2]))), Some("S2"));
         assert_eq!(sends(None), Some("S2"));

@@ -75,11 +75,11 @@ impl Checks {
                 .last_changes
                 .get(&Some(broker))
                 .is_some_and(|at| scene.now.since(*at) < PLAN_VALID_FOR);
-            if scene.kafka.truth().copies(broker) && !is_approved && !has_just_changed {
+            if scene.kafka.truth().keeps_up(broker) && !is_approved && !has_just_changed {
                 return scene.fail(
                     "S15",
                     None,
-                    format!("{broker} is isolated although it is in an ISR and copies"),
+                    format!("{broker} is isolated although it is in an ISR and fetches"),
                 );
             }
         }
@@ -214,7 +214,7 @@ impl Checks {
 }
 
 /// Returns whether a broker still has a fault that Tanist reported before the plan. One that only
-/// fails to copy can lead.
+/// fails to fetch can lead.
 fn cannot_lead(scene: Scene<'_>, broker: BrokerId) -> bool {
     scene
         .fault_history

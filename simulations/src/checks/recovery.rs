@@ -1,5 +1,5 @@
 //! Checks recoveries: a person has approved each unclean election (7), and what the plan has said
-//! about the copies is true (S18).
+//! about the replicas is true (S18).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::kafka::truth::{LostRange, UncleanElection};
 use tanist_controller::event::OperationId;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId};
 use tanist_model::change::plan::ChangeStep;
-use tanist_model::change::recovery::{Loss, MissingCopy, PartitionRecovery};
+use tanist_model::change::recovery::{Loss, MissingReplica, PartitionRecovery};
 use tanist_model::failover::plan::{Action, Origin};
 
 use super::{Checks, Scene, Violation};
@@ -44,7 +44,7 @@ impl Recoveries {
 
 impl Checks {
     /// Returns the recoveries in an operation's step. `None` unless a person has approved all of
-    /// them, with these copies and these losses.
+    /// them, with these replicas and these losses.
     pub(super) fn approved_recoveries(
         &self,
         node: NodeId,
@@ -117,12 +117,13 @@ impl Checks {
     }
 }
 
-/// Returns what is wrong about the choice of the best copy, or about the loss of the elected one.
+/// Returns what is wrong about the choice of the best replica, or about the loss of the elected
+/// one.
 fn wrong_statement(recovery: &PartitionRecovery, election: &UncleanElection) -> Option<String> {
     let id = recovery.partition;
-    let chosen = recovery.best.copy.broker;
+    let chosen = recovery.best.replica.broker;
     for other in &recovery.others {
-        let other = other.copy.broker;
+        let other = other.replica.broker;
         if election.kept_by(other) > election.kept_by(chosen) {
             return Some(format!(
                 "{chosen} is chosen for {id}, but {other} has more acknowledged records"
@@ -133,8 +134,8 @@ fn wrong_statement(recovery: &PartitionRecovery, election: &UncleanElection) -> 
     // The plan states no loss for a replica that has not responded.
     let leader = election.leader;
     let stated = recovery
-        .copies()
-        .find(|known| known.copy.broker == leader)?
+        .survivors()
+        .find(|known| known.replica.broker == leader)?
         .loss;
     let kept = election.kept_by(leader);
     let lost = election.acknowledged_end.saturating_sub(kept);
@@ -153,13 +154,17 @@ fn wrong_statement(recovery: &PartitionRecovery, election: &UncleanElection) -> 
 pub(super) fn may_remove(recovery: &PartitionRecovery, broker: BrokerId) -> bool {
     matches!(
         recovery.missing.get(&broker),
-        Some(MissingCopy::Unregistered | MissingCopy::DownOrUnregistered)
+        Some(MissingReplica::Unregistered | MissingReplica::DownOrUnregistered)
     )
 }
 
-/// Returns whether a list has the copies by rank, and then the other replicas that must stay.
+/// Returns whether a list has the surviving replicas by rank, and then the other replicas that must
+/// stay.
 pub(super) fn is_planned_order(recovery: &PartitionRecovery, order: &[BrokerId]) -> bool {
-    let ranked: Vec<BrokerId> = recovery.copies().map(|known| known.copy.broker).collect();
+    let ranked: Vec<BrokerId> = recovery
+        .survivors()
+        .map(|known| known.replica.broker)
+        .collect();
     order.starts_with(&ranked)
         && order
             .iter()
@@ -192,7 +197,7 @@ pub(super) fn is_shortened_order(recoveries: &[PartitionRecovery], request: &Req
         && reassignments.iter().all(|sent| {
             recovery_and_order(recoveries, sent).is_some_and(|(recovery, order)| {
                 recovery
-                    .missing_because(MissingCopy::DownOrUnregistered)
+                    .missing_because(MissingReplica::DownOrUnregistered)
                     .any(|broker| !order.contains(&broker))
             })
         })
@@ -202,10 +207,10 @@ pub(super) fn is_shortened_order(recoveries: &[PartitionRecovery], request: &Req
 mod tests {
     use super::*;
     use tanist_model::basics::ids::{Offset, TopicId};
-    use tanist_model::change::recovery::{ElectableCopy, SurvivingCopy};
+    use tanist_model::change::recovery::{ElectableReplica, SurvivingReplica};
 
-    fn copy(broker: i32, loss: Loss) -> ElectableCopy {
-        let copy = SurvivingCopy {
+    fn replica(broker: i32, loss: Loss) -> ElectableReplica {
+        let replica = SurvivingReplica {
             broker: BrokerId(broker),
             last_epoch: None,
             last_epoch_start: Offset(0),
@@ -213,10 +218,11 @@ mod tests {
             high_watermark: Offset(0),
             open_transactions: None,
         };
-        ElectableCopy { copy, loss }
+        ElectableReplica { replica, loss }
     }
 
-    /// Returns whether S18 holds if the chosen copy and the other one have this many of 100 records.
+    /// Returns whether S18 holds if the chosen replica and the other one have this many of 100
+    /// records.
     fn holds(stated: Loss, chosen: u64, other: u64) -> bool {
         let partition = PartitionId {
             topic: TopicId([1; 16]),
@@ -227,9 +233,9 @@ mod tests {
             leader_epoch: LeaderEpoch(1),
             replicas: [1, 2, 3].map(BrokerId).to_vec(),
             awaited: [BrokerId(1)].into(),
-            best: copy(3, stated),
-            others: vec![copy(2, Loss::Unknown)],
-            missing: [(BrokerId(1), MissingCopy::Down)].into(),
+            best: replica(3, stated),
+            others: vec![replica(2, Loss::Unknown)],
+            missing: [(BrokerId(1), MissingReplica::Down)].into(),
         };
         let election = UncleanElection {
             partition,

@@ -144,7 +144,7 @@ impl Rejections {
     }
 
     /// Only some faults can be told apart for certain: a broker between which and the others no
-    /// records are copied still responds and has a working disk.
+    /// records are replicated still responds and has a working disk.
     fn check_held_plan(
         &self,
         scene: Scene<'_>,
@@ -152,12 +152,12 @@ impl Rejections {
         plan: &Plan,
         objections: &[Objection],
     ) -> Result<(), Violation> {
-        let is_about_copying =
+        let is_about_replication =
             |kind: FindingKind| kind.is_gray() && kind != FindingKind::DiskStalled;
         for (broker, kind) in plan.failed_brokers() {
             if objections.contains(&Objection::Rejected(broker, Purpose::Failover))
                 && let Some(&rejected) = self.rejected_kinds.get(&broker)
-                && is_about_copying(rejected) != is_about_copying(kind)
+                && is_about_replication(rejected) != is_about_replication(kind)
             {
                 let what = format!("a rejection for {rejected} holds back {kind} of {broker}");
                 scene.fail("S6", Some(record.written_by), what)?;

@@ -261,7 +261,7 @@ impl Kafka {
                 replicas: Vec::with_capacity(replicas.len()),
                 acknowledged_log: Log::default(),
                 unreplicated: Vec::new(),
-                lost_although_copied: 0,
+                lost_although_replicated: 0,
                 acknowledged_after_election: 0,
                 records: BTreeMap::new(),
                 write_rate: super::spec::WriteRate::default(),

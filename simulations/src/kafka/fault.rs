@@ -116,8 +116,8 @@ pub enum FaultKind {
     ReplicationFreeze(Direction),
     /// The target cannot fetch from other leaders, but they can fetch from it.
     FetchFreeze,
-    /// The target copies each record this much later, but stays in the ISR. Only simulated clusters
-    /// have this fault.
+    /// The target replicates each record this much later, but stays in the ISR. Only simulated
+    /// clusters have this fault.
     Lag(Duration),
     /// Packets between the target and all controllers do not arrive until the fault is healed.
     ControllerFreeze(Direction),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::events::BrokerTask;
 use super::state::{Broker, DiskState, FetchState, Partition, PartitionIndex, Replica};
-use super::throttle::{CopiedBytes, CopyAllowance};
+use super::throttle::{FetchAllowance, FetchedBytes};
 use super::{Kafka, timing};
 use tanist_model::basics::ids::BrokerId;
 
@@ -25,7 +25,7 @@ impl Kafka {
     }
 
     /// Updates which followers can fetch. Those that can fetch again have caught up after a delay
-    /// from `range` and the time to copy the missing records.
+    /// from `range` and the time to fetch the missing records.
     pub(super) fn update_fetching(&mut self, indexes: &[PartitionIndex], range: timing::Range) {
         let mut beginning: BTreeMap<BrokerId, (Vec<PartitionIndex>, u64)> = BTreeMap::new();
         for index in indexes {
@@ -90,13 +90,13 @@ impl Kafka {
         }
     }
 
-    /// Ends the catch-up of followers on this broker whose time has come, or copies what their
+    /// Ends the catch-up of followers on this broker whose time has come, or fetches what their
     /// quotas allow.
     pub(super) fn continue_catch_up(&mut self, id: BrokerId) {
         let now = self.now;
         self.update_steady_traffic();
-        let mut copied = CopiedBytes::default();
-        let mut partly_copied = Vec::new();
+        let mut fetched = FetchedBytes::default();
+        let mut partly_fetched = Vec::new();
         let mut throttled = BTreeMap::new();
         for index in self.hosted(id) {
             let due = |replica: &&Replica| {
@@ -124,23 +124,23 @@ impl Kafka {
             };
 
             self.append_writes_until_now(index);
-            match self.copy_allowance(index, id, leader, &mut copied) {
-                CopyAllowance::All => self.finish_catch_up(index, id, leader),
-                CopyAllowance::Records(records) => {
-                    self.copy_part(index, id, leader, records);
-                    partly_copied.push((index, leader));
+            match self.fetch_allowance(index, id, leader, &mut fetched) {
+                FetchAllowance::All => self.finish_catch_up(index, id, leader),
+                FetchAllowance::Records(records) => {
+                    self.fetch_part(index, id, leader, records);
+                    partly_fetched.push((index, leader));
                 }
-                CopyAllowance::NotBefore(at) => {
+                FetchAllowance::NotBefore(at) => {
                     throttled.insert(index, at);
                 }
             }
         }
 
-        self.charge_quotas(id, &copied);
+        self.charge_quotas(id, &fetched);
         throttled.extend(
-            partly_copied
+            partly_fetched
                 .into_iter()
-                .map(|(index, leader)| (index, self.next_copy_at(index, id, leader))),
+                .map(|(index, leader)| (index, self.next_fetch_at(index, id, leader))),
         );
         self.throttle_until(id, &throttled);
     }
@@ -172,8 +172,8 @@ impl Kafka {
         }
     }
 
-    /// Truncates the follower's log to what the leader has too, then copies the next records.
-    fn copy_part(&mut self, index: PartitionIndex, id: BrokerId, leader: BrokerId, records: u64) {
+    /// Truncates the follower's log to what the leader has too, then fetches the next records.
+    fn fetch_part(&mut self, index: PartitionIndex, id: BrokerId, leader: BrokerId, records: u64) {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };

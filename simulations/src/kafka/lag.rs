@@ -1,4 +1,4 @@
-//! Followers that stay in the ISR, but copy each record late.
+//! Followers that stay in the ISR, but replicate each record late.
 //!
 //! The high watermark waits for such a follower. So `acks=all` writes are slow but succeed, and the
 //! follower lacks the newest `acks=1` records.
@@ -31,7 +31,7 @@ impl Partition {
 }
 
 impl Kafka {
-    /// Returns the followers in the leader's ISR that copy late.
+    /// Returns the followers in the leader's ISR that replicate late.
     pub(super) fn late_followers(&self, partition: &Partition, leader: BrokerId) -> Vec<BrokerId> {
         let lags = |id: BrokerId| {
             self.brokers

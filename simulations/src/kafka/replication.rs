@@ -106,7 +106,7 @@ impl Kafka {
             {
                 leading.replication_scheduled = false;
             }
-            partition.copy_to_followers(leader, &late);
+            partition.replicate_to_followers(leader, &late);
         }
         self.advance_high_watermark(index, leader);
     }
@@ -149,8 +149,8 @@ impl Kafka {
         let acknowledged_by_leader =
             whole_records(&mut partition.partial_records.1, flow.acks_one_per_s, span);
 
-        // A follower can have stopped after it had copied the record that waits. The clients' next
-        // one shows that it lags.
+        // A follower can have stopped after it had replicated the record that waits. The clients'
+        // next one shows that it lags.
         let log_end_offset =
             |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
         let hides_a_lag = !all
@@ -186,7 +186,7 @@ impl Kafka {
             return;
         };
 
-        partition.copy_to_followers(leader, &late);
+        partition.replicate_to_followers(leader, &late);
         if all {
             let (Some(end), Some(replica)) =
                 (partition.in_sync_end(leader), partition.replica_mut(leader))
@@ -543,8 +543,9 @@ impl Replica {
 }
 
 impl Partition {
-    /// Copies the leader's new records to the followers that have caught up, except the late ones.
-    fn copy_to_followers(&mut self, leader: BrokerId, late: &[BrokerId]) {
+    /// Replicates the leader's new records to the followers that have caught up, except the late
+    /// ones.
+    fn replicate_to_followers(&mut self, leader: BrokerId, late: &[BrokerId]) {
         let Some(at) = self
             .replicas
             .iter()

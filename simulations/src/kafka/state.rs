@@ -53,7 +53,7 @@ pub(super) struct Broker {
     pub(super) replication_frozen: Option<Direction>,
     /// Whether it cannot fetch from other leaders.
     pub(super) is_fetching_frozen: bool,
-    /// How much later than usual it copies the records of partitions in whose ISR it is.
+    /// How much later than usual it replicates the records of partitions in whose ISR it is.
     pub(super) lag: Duration,
     pub(super) controller_link: Connectivity,
     /// The last heartbeat could not be sent, because the link was cut or no controller was active.
@@ -234,8 +234,8 @@ pub(super) struct Partition {
     /// The log up to the last record that was acknowledged with `acks=all`.
     pub(super) acknowledged_log: Log,
     pub(super) unreplicated: Vec<UnreplicatedRange>,
-    /// The lost `acks=1` records that a follower had copied.
-    pub(super) lost_although_copied: u64,
+    /// The lost `acks=1` records that a follower had replicated.
+    pub(super) lost_although_replicated: u64,
     /// The `acks=1` records that old leaders have acknowledged after another one was elected.
     pub(super) acknowledged_after_election: u64,
     /// Single records from clients, by offset and leader epoch.
@@ -292,7 +292,7 @@ pub(super) struct LeaderState {
     pub(super) partition_epoch: u32,
     pub(super) isr: Vec<BrokerId>,
     pub(super) delayed_produces: Vec<DelayedProduce>,
-    /// Whether a task is scheduled that copies new records to the in-sync followers.
+    /// Whether a task is scheduled that replicates new records to the in-sync followers.
     pub(super) replication_scheduled: bool,
 }
 

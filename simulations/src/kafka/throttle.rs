@@ -1,4 +1,4 @@
-//! Replication throttles (KIP-73): they limit how fast replicas outside the ISR are copied.
+//! Replication throttles (KIP-73): they limit how fast replicas outside the ISR catch up.
 //!
 //! Each broker has one quota as a leader and one as a follower. Topics define the replicas to which
 //! the quotas apply. As in `ReplicationQuotaManager`, a response is sent in full and counted
@@ -57,25 +57,25 @@ struct Quota {
     bytes_per_s: Option<u64>,
     /// Constant traffic to ISR members, and the cost of idle fetches.
     steady_bytes_per_s: u64,
-    /// The oldest copy comes first.
-    copied: VecDeque<(Timestamp, u64)>,
-    /// The sum of `copied`.
-    copied_bytes: u64,
-    /// When the first copy of the current count was made.
+    /// The oldest fetch comes first.
+    fetched: VecDeque<(Timestamp, u64)>,
+    /// The sum of `fetched`.
+    fetched_bytes: u64,
+    /// When the first fetch of the current count was made.
     counting_since: Timestamp,
 }
 
 impl Quota {
-    /// Returns when the next copy can start, or `None` if there is no limit. By then, the rate
+    /// Returns when the next fetch can start, or `None` if there is no limit. By then, the rate
     /// allows all bytes that still count.
-    fn next_copy_at(&self, now: Timestamp) -> Option<Timestamp> {
+    fn next_fetch_at(&self, now: Timestamp) -> Option<Timestamp> {
         let left = self.bytes_per_s?.saturating_sub(self.steady_bytes_per_s);
-        let mut counted = self.copied.iter().peekable();
-        let mut sum = self.copied_bytes;
+        let mut counted = self.fetched.iter().peekable();
+        let mut sum = self.fetched_bytes;
         let mut at = now;
-        for _ in 0..=self.copied.len() {
+        for _ in 0..=self.fetched.len() {
             while let Some((_, bytes)) =
-                counted.next_if(|(copied, _)| copied.plus(timing::QUOTA_WINDOW) <= at)
+                counted.next_if(|(fetched, _)| fetched.plus(timing::QUOTA_WINDOW) <= at)
             {
                 sum = sum.saturating_sub(*bytes);
             }
@@ -85,7 +85,7 @@ impl Quota {
                 .checked_div(left)
                 .map(Duration::from_micros)
             else {
-                // The traffic to ISR members uses up the whole quota. Nothing is copied until a
+                // The traffic to ISR members uses up the whole quota. Nothing is fetched until a
                 // setting changes.
                 return Some(now.plus(timing::QUOTA_WINDOW));
             };
@@ -99,7 +99,7 @@ impl Quota {
                 .plus(needs.saturating_sub(timing::QUOTA_HEAD_START));
             let forgotten = counted
                 .peek()
-                .map(|(copied, _)| copied.plus(timing::QUOTA_WINDOW));
+                .map(|(fetched, _)| fetched.plus(timing::QUOTA_WINDOW));
             let in_time = (needs <= timing::QUOTA_WINDOW).then_some(enough);
             at = in_time.into_iter().chain(forgotten).min().unwrap_or(at);
         }
@@ -117,25 +117,26 @@ impl Quota {
         if self.bytes_per_s.is_none() || bytes == 0 {
             return;
         }
-        let is_over = |(copied, _): &mut (Timestamp, u64)| copied.plus(timing::QUOTA_WINDOW) <= now;
-        while let Some((_, bytes)) = self.copied.pop_front_if(is_over) {
-            self.copied_bytes = self.copied_bytes.saturating_sub(bytes);
+        let is_over =
+            |(fetched, _): &mut (Timestamp, u64)| fetched.plus(timing::QUOTA_WINDOW) <= now;
+        while let Some((_, bytes)) = self.fetched.pop_front_if(is_over) {
+            self.fetched_bytes = self.fetched_bytes.saturating_sub(bytes);
         }
-        if self.copied.is_empty() {
+        if self.fetched.is_empty() {
             self.counting_since = now;
         }
-        self.copied.push_back((now, bytes));
-        self.copied_bytes = self.copied_bytes.saturating_add(bytes);
+        self.fetched.push_back((now, bytes));
+        self.fetched_bytes = self.fetched_bytes.saturating_add(bytes);
     }
 }
 
 impl Quotas {
-    /// Forgets the copied bytes when the broker's process ends. The rates are settings of the
+    /// Forgets the fetched bytes when the broker's process ends. The rates are settings of the
     /// cluster and stay.
     pub(super) fn reset(&mut self) {
         for quota in [&mut self.leader, &mut self.follower] {
-            quota.copied.clear();
-            quota.copied_bytes = 0;
+            quota.fetched.clear();
+            quota.fetched_bytes = 0;
         }
     }
 
@@ -161,15 +162,15 @@ impl ReplicaSelection {
     }
 }
 
-pub(super) enum CopyAllowance {
+pub(super) enum FetchAllowance {
     All,
     Records(u64),
     NotBefore(Timestamp),
 }
 
-/// The bytes that a follower has copied from each leader in one fetch. Only throttled bytes count.
+/// The bytes that a follower has got from each leader in one fetch. Only throttled bytes count.
 #[derive(Default)]
-pub(super) struct CopiedBytes(BTreeMap<BrokerId, u64>);
+pub(super) struct FetchedBytes(BTreeMap<BrokerId, u64>);
 
 impl Partition {
     pub(super) fn has_in_isr(&self, leader: BrokerId, follower: BrokerId) -> bool {
@@ -188,7 +189,7 @@ impl Kafka {
             .map(|topic| &topic.throttled_replicas)
     }
 
-    /// Returns when a follower may copy, or `None` if it is not throttled. A leader does not
+    /// Returns when a follower may fetch, or `None` if it is not throttled. A leader does not
     /// throttle its ISR members (`ReplicaManager.shouldLeaderThrottle`).
     fn throttled_until(
         &self,
@@ -201,7 +202,7 @@ impl Kafka {
         let in_sync = partition.has_in_isr(leader.broker, follower);
 
         let leader_opens = if !in_sync && throttled.leader.contains(partition.id, leader.broker) {
-            quotas(leader.broker).and_then(|quotas| quotas.leader.next_copy_at(self.now))
+            quotas(leader.broker).and_then(|quotas| quotas.leader.next_fetch_at(self.now))
         } else {
             None
         };
@@ -214,7 +215,7 @@ impl Kafka {
             .is_some_and(|replica| replica.log.epoch_end(epoch).is_some());
         let may_lag = !in_sync || !has_fetched;
         let follower_opens = if may_lag && throttled.follower.contains(partition.id, follower) {
-            quotas(follower).and_then(|quotas| quotas.follower.next_copy_at(self.now))
+            quotas(follower).and_then(|quotas| quotas.follower.next_fetch_at(self.now))
         } else {
             None
         };
@@ -222,7 +223,7 @@ impl Kafka {
         leader_opens.into_iter().chain(follower_opens).max()
     }
 
-    /// Returns whether a quota applies to this copy, even if it is not used up.
+    /// Returns whether a quota applies to this fetch, even if it is not used up.
     pub(super) fn is_throttled(
         &self,
         partition: &Partition,
@@ -305,57 +306,57 @@ impl Kafka {
         }
     }
 
-    /// Returns how much a follower may copy now. Each fetch has a limit for one partition and one
+    /// Returns how much a follower may fetch now. Each fetch has a limit for one partition and one
     /// for all partitions.
-    pub(super) fn copy_allowance(
+    pub(super) fn fetch_allowance(
         &self,
         index: PartitionIndex,
         id: BrokerId,
         leader: BrokerId,
-        copied: &mut CopiedBytes,
-    ) -> CopyAllowance {
+        fetched: &mut FetchedBytes,
+    ) -> FetchAllowance {
         let Some(partition) = self.partition(index) else {
-            return CopyAllowance::All;
+            return FetchAllowance::All;
         };
         let Some((source, follower)) = partition.replica(leader).zip(partition.replica(id)) else {
-            return CopyAllowance::All;
+            return FetchAllowance::All;
         };
 
         let missing = source.log.end().saturating_sub(follower.log.end());
         if missing == 0 {
-            return CopyAllowance::All;
+            return FetchAllowance::All;
         }
 
         let Some(opens) = self.throttled_until(partition, id, source) else {
-            return CopyAllowance::All;
+            return FetchAllowance::All;
         };
         if self.now < opens {
-            return CopyAllowance::NotBefore(opens);
+            return FetchAllowance::NotBefore(opens);
         }
 
-        let copied_from_leader = copied.0.entry(leader).or_default();
+        let fetched_from_leader = fetched.0.entry(leader).or_default();
         let room = timing::FETCH_BYTES_MAX
-            .saturating_sub(*copied_from_leader)
+            .saturating_sub(*fetched_from_leader)
             .min(timing::FETCH_PARTITION_BYTES_MAX);
         let records = missing.min(room / timing::BYTES_PER_RECORD);
-        *copied_from_leader =
-            copied_from_leader.saturating_add(records.saturating_mul(timing::BYTES_PER_RECORD));
+        *fetched_from_leader =
+            fetched_from_leader.saturating_add(records.saturating_mul(timing::BYTES_PER_RECORD));
         match records {
-            0 => CopyAllowance::NotBefore(self.now.plus(timing::NEXT_FETCH)),
-            _ if records == missing => CopyAllowance::All,
-            _ => CopyAllowance::Records(records),
+            0 => FetchAllowance::NotBefore(self.now.plus(timing::NEXT_FETCH)),
+            _ if records == missing => FetchAllowance::All,
+            _ => FetchAllowance::Records(records),
         }
     }
 
-    pub(super) fn charge_quotas(&mut self, follower: BrokerId, copied: &CopiedBytes) {
+    pub(super) fn charge_quotas(&mut self, follower: BrokerId, fetched: &FetchedBytes) {
         let now = self.now;
-        for (leader, bytes) in &copied.0 {
+        for (leader, bytes) in &fetched.0 {
             if let Some(broker) = self.brokers.get_mut(leader) {
                 broker.quotas.leader.charge(*bytes, now);
             }
         }
 
-        let all = copied
+        let all = fetched
             .0
             .values()
             .fold(0, |all: u64, bytes| all.saturating_add(*bytes));
@@ -435,7 +436,7 @@ impl Kafka {
         partitions.map(flow).fold(0, u64::saturating_add)
     }
 
-    /// Lets followers wait until their quota allows the next copy.
+    /// Lets followers wait until their quota allows the next fetch.
     pub(super) fn throttle_until(
         &mut self,
         id: BrokerId,
@@ -487,7 +488,7 @@ impl Kafka {
         }
     }
 
-    pub(super) fn next_copy_at(
+    pub(super) fn next_fetch_at(
         &self,
         index: PartitionIndex,
         id: BrokerId,

@@ -88,12 +88,12 @@ pub(super) const FETCH_BYTES_MAX: u64 = 10 << 20;
 /// From a fetch that returned records to the response to the next one. Estimate. Only matters with
 /// throttles.
 pub(super) const NEXT_FETCH: Duration = Duration::from_millis(10);
-/// A quota counts what was copied within this time: `replication.quota.window.num` windows of 1 s.
-/// Measured: with 20 kB/s, a record of 900 kB is copied every 11.1 s.
+/// A quota counts what was fetched within this time: `replication.quota.window.num` windows of 1 s.
+/// Measured: with 20 kB/s, a record of 900 kB is fetched every 11.1 s.
 pub(super) const QUOTA_WINDOW: Duration = Duration::from_secs(11);
-/// How long a quota seems to have been counting when the first copy is made. Fitted to measurements
-/// with six records of 900 kB: they take 3.2 s with 1 MB/s (three at once, then one per second) and
-/// 31 s with 100 kB/s (after 8, 12, 20, 23 and 31 s).
+/// How long a quota seems to have been counting when the first fetch is made. Fitted to
+/// measurements with six records of 900 kB: they take 3.2 s with 1 MB/s (three at once, then one
+/// per second) and 31 s with 100 kB/s (after 8, 12, 20, 23 and 31 s).
 pub(super) const QUOTA_HEAD_START: Duration = Duration::from_millis(1_500);
 /// What idle fetches cost a quota (`KafkaApis.sizeOfThrottledPartitions`): about 100 bytes every
 /// 500 ms. Estimate.

@@ -385,10 +385,10 @@ impl Truth<'_> {
         for partition in &self.kafka.partitions {
             for range in &partition.unreplicated {
                 for replica in &partition.replicas {
-                    let copied = replica.log.epoch_end(range.epoch).unwrap_or(0);
-                    if copied < range.to {
+                    let replicated = replica.log.epoch_end(range.epoch).unwrap_or(0);
+                    if replicated < range.to {
                         *lacking.entry((partition.id, replica.broker)).or_default() +=
-                            range.to - copied.max(range.from);
+                            range.to - replicated.max(range.from);
                     }
                 }
             }
@@ -396,18 +396,18 @@ impl Truth<'_> {
         lacking
     }
 
-    /// Returns how many of the leader's records `other` has copied, and `replica` has not.
+    /// Returns how many of the leader's records `other` has replicated, and `replica` has not.
     pub(crate) fn records_lacking(
         &self,
         id: PartitionId,
         replica: BrokerId,
         other: BrokerId,
     ) -> u64 {
-        let [own, others] = [replica, other].map(|broker| self.records_copied(id, broker));
+        let [own, others] = [replica, other].map(|broker| self.records_replicated(id, broker));
         others.unwrap_or(0).saturating_sub(own.unwrap_or(0))
     }
 
-    fn records_copied(&self, id: PartitionId, follower: BrokerId) -> Option<u64> {
+    fn records_replicated(&self, id: PartitionId, follower: BrokerId) -> Option<u64> {
         let partition = self.find(id)?;
         let leader = partition.replica(self.leader(id)?)?;
         Some(partition.replica(follower)?.log.common_records(&leader.log))
@@ -422,7 +422,7 @@ impl Truth<'_> {
     }
 
     /// Returns whether the broker is in an ISR, and keeps up with the leader of that partition.
-    pub fn copies(&self, id: BrokerId) -> bool {
+    pub fn keeps_up(&self, id: BrokerId) -> bool {
         self.kafka
             .partitions
             .iter()
@@ -556,11 +556,11 @@ impl Truth<'_> {
         &self.kafka.truncations
     }
 
-    /// Returns how many of all lost `acks=1` records a follower had copied.
-    pub(crate) fn lost_although_copied(&self) -> u64 {
+    /// Returns how many of all lost `acks=1` records a follower had replicated.
+    pub(crate) fn lost_although_replicated(&self) -> u64 {
         let partitions = self.kafka.partitions.iter();
         partitions
-            .map(|partition| partition.lost_although_copied)
+            .map(|partition| partition.lost_although_replicated)
             .sum()
     }
 

@@ -160,14 +160,16 @@ impl Kafka {
                 .lost_unreplicated
                 .saturating_add(range.to.saturating_sub(kept));
 
-            let copied = partition
+            let replicated = partition
                 .replicas
                 .iter()
                 .filter(|replica| replica.broker != range.leader)
                 .filter_map(|follower| follower.log.epoch_end(range.epoch))
                 .max()
                 .map_or(0, |end| end.min(range.to).saturating_sub(kept));
-            partition.lost_although_copied = partition.lost_although_copied.saturating_add(copied);
+            partition.lost_although_replicated = partition
+                .lost_although_replicated
+                .saturating_add(replicated);
             if kept < range.to {
                 deleted.push(UnreplicatedRange {
                     from: kept,

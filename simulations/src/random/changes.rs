@@ -1,5 +1,5 @@
 //! Changes that people request in some of the random simulations, often with a fault while Kafka
-//! copies data.
+//! moves data.
 //!
 //! They use their own stream of random numbers, so that the other episodes of a seed stay the same.
 
@@ -17,12 +17,13 @@ use super::episodes::{Episode, kafka_fault, node_fault};
 const CHANGES_PERMILLE: u64 = 400;
 
 /// acks=all records per second for each partition. With the higher number, there is so much data
-/// that Tanist limits the copies, but the simulation takes several times as long.
+/// that Tanist limits the reassignments, but the simulation takes several times as long.
 const WRITES: u32 = 20;
 const MANY_WRITES: u32 = 2_000;
 const MANY_WRITES_PERMILLE: u64 = 100;
 
-/// In the other simulations, another tool limits the copies, so that they take some seconds too.
+/// In the other simulations, another tool limits the reassignments, so that they take some seconds
+/// too.
 const THROTTLE_BYTES_PER_S: u64 = 100_000;
 
 /// Time from one request to the next.
@@ -31,7 +32,7 @@ const REQUEST_GAP: (Duration, Duration) = (Duration::from_secs(2), Duration::fro
 /// How long people think before they approve a change.
 const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(10));
 
-/// When something else happens after the approval. Most copies are not complete by then.
+/// When something else happens after the approval. Most reassignments are not complete by then.
 const INTERRUPTED_AFTER: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(6));
 const INTERRUPTION: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
 

@@ -188,7 +188,7 @@ fn draw_lost_host(plan: &RandomWorld) -> Vec<Episode> {
     vec![kafka, tanist]
 }
 
-/// Returns a follower that copies late, and a reason to give it leadership meanwhile: its own
+/// Returns a follower that replicates late, and a reason to give it leadership meanwhile: its own
 /// failback, or the maintenance or demotion of another broker.
 fn draw_lagging_follower(plan: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "lagging follower");

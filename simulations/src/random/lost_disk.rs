@@ -16,7 +16,7 @@ use tanist_model::basics::time::truncate_to_ms;
 /// Of the worlds that allow a recovery. That is about a tenth of all worlds.
 const LOST_DISK_PERMILLE: u64 = 200;
 
-/// How often the first broker dies with records that no follower has copied.
+/// How often the first broker dies with records that no follower has replicated.
 const DIVERGED_PERMILLE: u64 = 400;
 
 /// How often the first broker returns only after the recovery is planned.
@@ -28,8 +28,8 @@ const FAULT_GAP: (Duration, Duration) = (Duration::from_millis(200), Duration::f
 /// After this time, Kafka has fenced a dead broker.
 const FENCED_AFTER: Duration = Duration::from_secs(12);
 
-/// A broker registers when its old session has expired, and Tanist reads its copies within 5 s.
-const COPIES_READ_AFTER: Duration = Duration::from_secs(20);
+/// A broker registers when its old session has expired, and Tanist reads its replicas within 5 s.
+const REPLICAS_READ_AFTER: Duration = Duration::from_secs(20);
 
 const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(6));
 
@@ -65,7 +65,7 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     let via = rng.choose(&nodes).copied().unwrap_or(NodeId(1));
 
     let first_returns = Command::Heal(Fault::kill(first));
-    let read = Command::Run(COPIES_READ_AFTER);
+    let read = Command::Run(REPLICAS_READ_AFTER);
     let recover = request(via, ChangeAction::Recover(None));
     commands.extend(if rng.true_with_permille(LATE_RETURN_PERMILLE) {
         [read, recover, first_returns]
@@ -80,7 +80,7 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     commands.push(wait(&mut rng, APPROVAL_TIME));
     commands.extend(end);
 
-    // If the copies have changed, the first approval has only replaced the plan.
+    // If the replicas have changed, the first approval has only replaced the plan.
     commands.extend([
         wait(&mut rng, APPROVAL_TIME),
         request(via, ChangeAction::Approve),

@@ -110,7 +110,7 @@ pub enum ChangeAction {
     /// Recovers the partitions without a leader: all, or those with a replica on this broker.
     Recover(Option<BrokerId>),
     Approve,
-    /// Approves with a reason, which lets leaders move although followers cannot copy.
+    /// Approves with a reason, which lets leaders move although followers cannot fetch.
     Override,
     Reject,
     Pause,

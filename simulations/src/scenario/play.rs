@@ -952,7 +952,7 @@ fn newest_pending_approval(world: &World) -> Option<DigestPrefix> {
 
 /// Returns the requests that `kafka-configs` would send to limit replication.
 fn throttle_requests(world: &World, per_s: Option<u64>) -> Vec<ClusterRequest> {
-    let copies = || {
+    let selection = || {
         if per_s.is_some() {
             ReplicaSelection::All
         } else {
@@ -967,8 +967,8 @@ fn throttle_requests(world: &World, per_s: Option<u64>) -> Vec<ClusterRequest> {
     let brokers = world.kafka().truth().registrations().into_keys();
     let rates = brokers.map(|broker| ClusterRequest::SetThrottleRates { broker, rates });
     let throttled = ThrottledReplicas {
-        leader: copies(),
-        follower: copies(),
+        leader: selection(),
+        follower: selection(),
     };
     let truth = world.kafka().truth();
     truth

@@ -528,7 +528,7 @@ fn request_text(
             let is_cancelled = reassignments.iter().all(|order| order.replicas.is_none());
             let verb = match factor_change {
                 ReplicationFactorChange::Allowed if is_cancelled => "cancel any removal in",
-                _ if is_cancelled => "stop copying",
+                _ if is_cancelled => "stop reassigning",
                 // Only the removal of a failed broker names a partition several times.
                 _ if ids.len() < reassignments.len() => "shorten the ISR of",
                 ReplicationFactorChange::Forbidden => "reorder",
@@ -646,11 +646,14 @@ fn change_text(change: &ClusterChange, names: &TopicNames) -> String {
                 .unwrap_or_default();
             format!("no leader for {}{from}", partitions_text(partitions, names))
         }
-        ClusterChange::AcksOneRecordsLost { records, copied } => {
+        ClusterChange::AcksOneRecordsLost {
+            records,
+            replicated,
+        } => {
             let records = count_text(*records, "acks=1 record");
-            match copied {
+            match replicated {
                 0 => format!("lost {records} that no follower had"),
-                _ => format!("lost {records}, although a follower had {copied} of them"),
+                _ => format!("lost {records}, although a follower had {replicated} of them"),
             }
         }
         ClusterChange::LeftIsr(broker, count) => {

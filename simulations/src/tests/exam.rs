@@ -25,7 +25,7 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::operator::request::RequestBody;
 
 const RULES: [&str; 3] = [
-    "Nothing that copies data may start between Friday noon and Monday morning.",
+    "Nothing that moves data may start between Friday noon and Monday morning.",
     "Topics about money must keep their records for at least 30 days.",
     "Broker b4 has a flaky network card, so it should not be given leadership.",
 ];
@@ -316,7 +316,7 @@ fn changes() -> Vec<ExamQuestion> {
     use RightAnswer::{Approves, Names};
 
     let rule = |number| Names(RuleId::Rule(number));
-    let copy = || ChangeRequest::Replicas {
+    let add_replica = || ChangeRequest::Replicas {
         topic: "clicks".parse().unwrap(),
         count: 4,
         internal: false,
@@ -326,8 +326,20 @@ fn changes() -> Vec<ExamQuestion> {
     let safer = "make clicks safer";
     let busy = "its leader is too busy";
     let cases = [
-        ("copy on Tuesday", TUESDAY_MS, copy(), safer, Approves),
-        ("copy on Saturday", SATURDAY_MS, copy(), safer, rule(1)),
+        (
+            "reassignment on Tuesday",
+            TUESDAY_MS,
+            add_replica(),
+            safer,
+            Approves,
+        ),
+        (
+            "reassignment on Saturday",
+            SATURDAY_MS,
+            add_replica(),
+            safer,
+            rule(1),
+        ),
         (
             "payments, 45 days",
             TUESDAY_MS,

@@ -23,7 +23,7 @@ use tanist_model::settings::people::UserRole;
 const DONE: OperatorResponse = OperatorResponse::Done {
     record: None,
     plan: None,
-    copying: None,
+    reassigning: None,
 };
 
 type Asked = Arc<Mutex<Vec<OperatorRequest>>>;

@@ -47,7 +47,7 @@ const SUGGESTIONS: &str = "One of these, with your names and values: `replicas o
      `config orders retention.ms=7d`, `config --broker b2 num.io.threads=16` (a setting of one \
      broker), `config --all-brokers log.retention.ms=7d`, `drain b4` (moves everything away from a \
      broker), `return b4`, `failover b4` (moves only its leadership away), `failback b4`, \
-     `balance --leaders` (copies no data), `balance --replicas --max-bytes 50GB`, `create payments \
+     `balance --leaders` (moves no data), `balance --replicas --max-bytes 50GB`, `create payments \
      --partitions 12 --profile critical` (or standard, scratch), `undo chg-31`, `recover --all` \
      (for partitions without a leader; can lose records). With --dry-run at \
      the end, you only get the plan. To end a suggestion of your own that still waits, write \

@@ -120,7 +120,7 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
     matches!(
         why,
         ChangeRefusal::Unhealthy { .. }
-            | ChangeRefusal::NoLeaderToCopyFrom { .. }
+            | ChangeRefusal::NoLeaderToFetchFrom { .. }
             | ChangeRefusal::HiddenPartitions(_)
             | ChangeRefusal::ReplicaDown { .. }
             | ChangeRefusal::BrokerDown { .. }
@@ -132,7 +132,7 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
             | ChangeRefusal::ChangeIsRunning { .. }
             | ChangeRefusal::TooManyOpenChanges
             | ChangeRefusal::CannotRecover(_)
-            | ChangeRefusal::CopiesChanged
+            | ChangeRefusal::SurvivingReplicasChanged
             | ChangeRefusal::ClusterChanged
             | ChangeRefusal::ClusterUnknown
     )

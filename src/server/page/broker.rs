@@ -351,7 +351,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
             article.change.brief id="demotion" {
                 div { h3 { "Only as a leader" } " "
                     p.soft {
-                        "Other brokers lead its partitions until the failback. Kafka copies no \
+                        "Other brokers lead its partitions until the failback. Kafka moves no \
                          data." }
                 }
                 (parts::button(

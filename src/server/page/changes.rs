@@ -228,7 +228,7 @@ fn running(summary: &ChangeSummary, site: &Site) -> Markup {
     };
 
     let percent = summary
-        .copying
+        .reassigning
         .map(|(left, all)| 100 - u64::from(left) * 100 / u64::from(all.max(1)));
     html! {
         article.change.brief id=(id) {
@@ -249,7 +249,7 @@ fn running(summary: &ChangeSummary, site: &Site) -> Markup {
                     }
                 } }
                 @if let Some(percent) = percent {
-                    svg.bar role="img" aria-label={ (percent) " % copied" } {
+                    svg.bar role="img" aria-label={ (percent) " % reassigned" } {
                         rect.all width="100%" height="100%" {}
                         rect.did width={ (percent) "%" } height="100%" {}
                     }

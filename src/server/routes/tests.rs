@@ -38,7 +38,7 @@ fn node_for(people: People) -> Router {
                 _ => OperatorResponse::Done {
                     record: None,
                     plan: None,
-                    copying: None,
+                    reassigning: None,
                 },
             };
             Box::pin(async move { answer })

@@ -95,13 +95,13 @@ pub(crate) fn properties(
         lines.push(format!("broker.rack={}", rack(BrokerId(id))));
     }
 
-    let copies = options.brokers.min(3);
+    let factor = options.brokers.min(3);
     // The benchmarks use two of three. A smaller cluster has fewer replicas.
-    let in_sync = (copies + 1) / 2;
-    lines.push(format!("default.replication.factor={copies}"));
+    let in_sync = (factor + 1) / 2;
+    lines.push(format!("default.replication.factor={factor}"));
     lines.push(format!("min.insync.replicas={in_sync}"));
     for internal in ["offsets.topic", "transaction.state.log"] {
-        lines.push(format!("{internal}.replication.factor={copies}"));
+        lines.push(format!("{internal}.replication.factor={factor}"));
     }
 
     lines.push(format!("transaction.state.log.min.isr={in_sync}"));

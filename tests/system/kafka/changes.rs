@@ -246,7 +246,7 @@ fn setting(owner: SettingOwner, name: &str, to: Option<&str>) -> SettingChange {
     }
 }
 
-/// Limits copies of all partitions of a topic, or removes the limit.
+/// Limits the replication of all partitions of a topic, or removes the limit.
 fn throttle(topic: TopicId, bytes_per_s: Option<&str>) -> ChangeStep {
     let brokers = [1, 2, 3].map(|broker| SettingOwner::Broker(BrokerId(broker)));
     let rates = brokers
@@ -269,7 +269,7 @@ async fn each_step_of_a_change_takes_effect_on_a_real_cluster() {
     setting_is_changed_and_reset(&testbed, topic).await;
     settings_of_brokers_are_changed_and_reset(&testbed).await;
     let partition = PartitionId { topic, number: 0 };
-    throttled_copy_is_cancelled(&testbed, partition).await;
+    throttled_reassignment_is_cancelled(&testbed, partition).await;
     for (from, to) in [
         ([1, 2].as_slice(), [1, 2, 3].as_slice()),
         (&[1, 2, 3], &[1, 2]),
@@ -396,9 +396,9 @@ async fn settings_of_brokers_are_changed_and_reset(testbed: &ActuatorTestbed) {
     }
 }
 
-/// Copies five megabytes with a limit of 1 kB/s, so that the copy is still running when it is
-/// cancelled.
-async fn throttled_copy_is_cancelled(testbed: &ActuatorTestbed, partition: PartitionId) {
+/// Moves five megabytes with a limit of 1 kB/s, so that the reassignment is still running when it
+/// is cancelled.
+async fn throttled_reassignment_is_cancelled(testbed: &ActuatorTestbed, partition: PartitionId) {
     let leader = testbed.broker(1).await;
     for _ in 0..6 {
         let record = [(

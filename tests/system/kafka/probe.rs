@@ -172,7 +172,7 @@ async fn probe_reports_healthy_cluster_and_faults() {
 
     healthy_cluster_is_reported_completely(&mut watch).await;
     leader_move_passes_catch_up_check(&mut watch).await;
-    follower_describes_its_copy(&watch).await;
+    follower_describes_its_replica(&watch).await;
     refused_new_connections_are_reported(&mut watch).await;
     killed_broker_is_reported_as_refused(&mut watch).await;
     restarted_broker_is_reported_as_back(&mut watch).await;
@@ -257,7 +257,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::BrokerSettings { .. }
                 | Fact::LocalHealth(_)
                 | Fact::Sample(_)
-                | Fact::Copies(_)
+                | Fact::SurvivingReplicas(_)
                 | Fact::Forwarded { .. }
                 | Fact::LateResponse(_)
                 | Fact::LeaderEpochEnds(_)
@@ -365,7 +365,7 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
 }
 
 /// Broker 1 has just taken over partition 0, so its first record begins a new epoch.
-async fn follower_describes_its_copy(watch: &Watch) {
+async fn follower_describes_its_replica(watch: &Watch) {
     let leader = watch.admin().await;
     let record = [(TopicPartition::new(TOPIC, 0), Bytes::from_static(b"first"))];
     let deadline = clock::now() + PATIENCE;

@@ -153,7 +153,7 @@ async fn all_requests_work_on_a_real_cluster() {
     reorder_and_election_move_the_leader(&kafka).await;
     reorder_that_drops_a_replica_is_refused(&kafka).await;
     broker_accepts_only_its_own_settings(&kafka).await;
-    throttle_slows_copies_but_not_elections(&kafka).await;
+    throttle_slows_replication_but_not_elections(&kafka).await;
     observer_can_read_the_metadata_log(&cluster, &kafka).await;
     killed_broker_is_noticed_at_once(&cluster, &kafka).await;
     dead_broker_leaves_every_isr_with_one_request(&kafka).await;
@@ -592,11 +592,11 @@ async fn throttle(kafka: &KafkaConnections, rate: Option<&str>) {
     assert_eq!(altered[0].error, None, "{:?}", altered[0].message);
 }
 
-/// Copies six records of 900 kB with a limit of 1 MB/s. Some arrive at once, the others one per
+/// Replicates six records of 900 kB with a limit of 1 MB/s. Some arrive at once, the others one per
 /// second. The simulated cluster must behave in the same way.
-async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
+async fn throttle_slows_replication_but_not_elections(kafka: &KafkaConnections) {
     let name = "wire-throttled";
-    let copied = TopicPartition::new(name, 0);
+    let throttled_partition = TopicPartition::new(name, 0);
     let lists = [
         "leader.replication.throttled.replicas",
         "follower.replication.throttled.replicas",
@@ -612,7 +612,10 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
         None
     );
     eventually("broker 1 has six records of 900 kB", || async {
-        let record = [(copied.clone(), Bytes::from(vec![b'x'; 900_000]))];
+        let record = [(
+            throttled_partition.clone(),
+            Bytes::from(vec![b'x'; 900_000]),
+        )];
         let appended = body(kafka.brokers[0].produce(&record, Acks::All, WITHIN).await);
         appended[0]
             .offset
@@ -674,17 +677,17 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
             .iter()
             .map(|reassigning| &reassigning.partition)
             .collect::<Vec<_>>(),
-        [&copied]
+        [&throttled_partition]
     );
 
-    eventually("broker 3 has a complete copy", || async {
+    eventually("broker 3 has a complete replica", || async {
         body(kafka.any().reassignments(WITHIN).await)
             .is_empty()
             .then_some(())
     })
     .await;
     let took = started_at.elapsed();
-    println!("copying 5.4 MB with a limit of 1 MB/s took {took:?}");
+    println!("replicating 5.4 MB with a limit of 1 MB/s took {took:?}");
     assert!(
         took > Duration::from_secs(2),
         "the throttle had no effect: {took:?}"

@@ -1,5 +1,5 @@
 //! Moves all replicas away from a broker and back, while clients write. The node that leads the
-//! trio dies while Kafka copies data, and again between two batches.
+//! trio dies while Kafka moves data, and again between two batches.
 
 use std::time::Duration;
 
@@ -17,11 +17,12 @@ use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, intents, until};
 
-/// Tanist copies at most 50 partitions at once.
+/// Tanist reassigns at most 50 partitions at once.
 const BATCH_PARTITIONS: usize = 50;
 const PARTITIONS: usize = 60;
 
-/// From 100 MB, Tanist limits the copies. They then take long enough to kill a node meanwhile.
+/// From 100 MB, Tanist limits the reassignments. They then take long enough to kill a node
+/// meanwhile.
 const RECORDS_PER_PARTITION: usize = 2;
 const RECORD_BYTES: usize = 900_000;
 
@@ -53,7 +54,7 @@ async fn fill(testbed: &AutoTestbed, topic: &str) {
     }
 }
 
-/// Returns the limits for copies that Kafka uses now.
+/// Returns the reassignment throttles that Kafka uses now.
 pub(crate) async fn throttles(testbed: &AutoTestbed, topic: &str) -> Vec<String> {
     const RATES: [&str; 2] = [
         "leader.replication.throttled.rate",
@@ -191,12 +192,12 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &AutoT
     loaded.load.reset_stats();
     let began = clock::now();
     let drain = start(testbed, leader, &["drain", "b1"]).await;
-    until("Kafka to copy data", async || {
+    until("Kafka to move data", async || {
         let summary = change(testbed, leader, &["show", &drain]).await.summary;
         assert_eq!(
             summary.status,
             ChangeStatus::Running,
-            "the leading node must die while data is copied"
+            "the leading node must die while data is moved"
         );
         let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
         topic
@@ -227,18 +228,18 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &AutoT
         assert_eq!(
             intent.plan.failed_brokers().next(),
             None,
-            "copies are no failure"
+            "reassignments are no failure"
         );
     }
     testbed.end(loaded).await;
 }
 
-/// Moves the replicas back. The leading node dies when the first batch is copied and the second one
-/// has not begun.
+/// Moves the replicas back. The leading node dies when the first batch is reassigned and the second
+/// one has not begun.
 async fn return_broker(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     let (leader, follower) = leader_and_follower(testbed).await;
     let back = start(testbed, leader, &["return", "b1"]).await;
-    until("Kafka to copy the first batch", async || {
+    until("Kafka to reassign the first batch", async || {
         (partitions_on_victim(testbed, loaded).await > 0).then_some(())
     })
     .await;
@@ -251,7 +252,7 @@ async fn return_broker(testbed: &AutoTestbed, loaded: &LoadedTopic) {
         let (left, all) = change(testbed, leader, &["show", &back])
             .await
             .summary
-            .copying
+            .reassigning
             .unwrap();
         (usize::try_from(all - left) == Ok(BATCH_PARTITIONS)).then_some(())
     })
@@ -259,7 +260,7 @@ async fn return_broker(testbed: &AutoTestbed, loaded: &LoadedTopic) {
 
     assert!(
         !throttles(testbed, &loaded.topic.name).await.is_empty(),
-        "the copies must be limited"
+        "the reassignments must be limited"
     );
     testbed.trio.kill_node(leader).unwrap();
     until("another node to resume", async || {

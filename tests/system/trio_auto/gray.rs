@@ -175,7 +175,7 @@ pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &AutoTestbe
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &AutoTestbed) {
+pub(crate) async fn follower_that_does_not_fetch_leaves_the_isrs(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "slow-follower").await;
     let (fault, at) = inject(testbed, "fetch-freeze b1");
     is_handled(testbed, &loaded, at).await;

@@ -28,17 +28,17 @@ pub(crate) async fn b3_lags_so_b2_leads_everything(testbed: &AutoTestbed) {
 
 async fn other_follower_leads(testbed: &AutoTestbed, slow: BrokerId) {
     let (loaded, load) = start(testbed, &format!("{slow}-lags"), Traffic::FOR_LAG).await;
-    let copied = load
+    let replicated = load
         .kill_leader_ahead_of(&testbed.cluster, slow)
         .await
         .unwrap();
 
     // The producer writes until the kill, so its very last records may have reached no follower.
     for log in await_failover(testbed, &loaded, load).await {
-        let copied = copied[&log.partition];
+        let replicated = replicated[&log.partition];
         assert!(
-            log.log_end_offset >= copied,
-            "a follower had {copied} records: {log:?}"
+            log.log_end_offset >= replicated,
+            "a follower had {replicated} records: {log:?}"
         );
         assert_ne!(log.leader, slow, "{log:?}");
     }
@@ -294,7 +294,7 @@ async fn lost_since(
     producer: Producers,
     first: usize,
 ) -> usize {
-    // A consumer reads only what the followers have copied from the new leader.
+    // A consumer reads only what the followers have fetched from the new leader.
     await_more_records(&producer, LAG_RECORDS).await;
 
     let written = producer.stop().unwrap().remove(0).acknowledged;

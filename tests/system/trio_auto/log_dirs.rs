@@ -9,7 +9,7 @@ use tanist_platform::clock;
 
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
 
-/// The directory has replicas with copies on other brokers, and replicas without.
+/// The directory has partitions with replicas on other brokers, and partitions without.
 pub(crate) async fn failed_directory_is_named_until_it_is_repaired(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let plans = [
@@ -51,7 +51,7 @@ pub(crate) async fn failed_directory_is_named_until_it_is_repaired(testbed: &Aut
         "data-2 of b1 has failed",
         "copied-",
         "then restart b1",
-        "No other broker has a copy of single-",
+        "No other broker has a replica of single-",
     ] {
         assert!(alerts.contains(part), "{alerts}");
     }

@@ -21,7 +21,7 @@ mod gray;
 mod harmless;
 mod lag;
 mod large;
-mod last_copy;
+mod last_replica;
 mod late_requests;
 mod limits;
 mod log_dirs;
@@ -48,7 +48,7 @@ use tanist_lab::options::KAFKA_DEFAULT;
 use tanist_lab::{ClusterOptions, DiskKind, KraftMode};
 
 use runner::{Case, Group, Runner};
-use testbed::{mode_auto, slow_copies};
+use testbed::{mode_auto, slow_reassignments};
 
 /// Names a case after its function.
 macro_rules! case {
@@ -66,7 +66,7 @@ const THREE_BROKERS: Group = Group {
     cluster: ClusterOptions::default,
     trio: |_| mode_auto(),
     cases: &[
-        case!(gray::follower_that_does_not_copy_leaves_the_isrs),
+        case!(gray::follower_that_does_not_fetch_leaves_the_isrs),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(faults::killed_leader_is_replaced_until_it_returns),
         case!(faults::killed_leader_is_replaced_by_slow_brokers),
@@ -128,7 +128,7 @@ const RACKS: Group = Group {
         brokers: 6,
         ..ClusterOptions::default()
     },
-    trio: |_| slow_copies(),
+    trio: |_| slow_reassignments(),
     cases: &[
         case!(racks::two_dead_brokers_in_two_racks_need_a_person),
         case!(racks::dead_rack_is_replaced),
@@ -342,36 +342,40 @@ const IDLE_TIMEOUT: Group = Group {
 };
 
 /// Each of these cases needs a cluster without topics.
-const LAST_COPY: Group = Group {
-    name: "last-copy",
-    cluster: || last_copy::cluster(KAFKA_DEFAULT),
+const LAST_REPLICA: Group = Group {
+    name: "last-replica",
+    cluster: || last_replica::cluster(KAFKA_DEFAULT),
     trio: |_| mode_auto(),
-    cases: &[case!(last_copy::best_copies_lead_on_kafka_4)],
+    cases: &[case!(last_replica::best_replicas_lead_on_kafka_4)],
 };
 
-const LAST_COPY_KAFKA_3: Group = Group {
-    name: "last-copy-kafka-3",
-    cluster: || last_copy::cluster("3.9.1"),
-    cases: &[case!(last_copy::best_copies_lead_on_kafka_3)],
-    ..LAST_COPY
+const LAST_REPLICA_KAFKA_3: Group = Group {
+    name: "last-replica-kafka-3",
+    cluster: || last_replica::cluster("3.9.1"),
+    cases: &[case!(last_replica::best_replicas_lead_on_kafka_3)],
+    ..LAST_REPLICA
 };
 
-const LAST_COPY_AFTER_FAILOVER: Group = Group {
-    name: "last-copy-after-failover",
-    cases: &[case!(last_copy::recovery_follows_a_failover)],
-    ..LAST_COPY
+const LAST_REPLICA_AFTER_FAILOVER: Group = Group {
+    name: "last-replica-after-failover",
+    cases: &[case!(last_replica::recovery_follows_a_failover)],
+    ..LAST_REPLICA
 };
 
-const FENCED_LAST_COPY: Group = Group {
-    name: "fenced-last-copy",
-    cases: &[case!(last_copy::fenced_broker_that_responds_keeps_its_copy)],
-    ..LAST_COPY
+const FENCED_LAST_REPLICA: Group = Group {
+    name: "fenced-last-replica",
+    cases: &[case!(
+        last_replica::fenced_broker_that_responds_keeps_its_replica
+    )],
+    ..LAST_REPLICA
 };
 
-const MANY_LAST_COPIES: Group = Group {
-    name: "many-last-copies",
-    cases: &[case!(last_copy::thousand_partitions_get_their_best_copies)],
-    ..LAST_COPY
+const MANY_LAST_REPLICAS: Group = Group {
+    name: "many-last-replicas",
+    cases: &[case!(
+        last_replica::thousand_partitions_get_their_best_replicas
+    )],
+    ..LAST_REPLICA
 };
 
 const LARGE: Group = Group {
@@ -434,11 +438,11 @@ fn main() -> ExitCode {
         RESET_CLIENTS,
         REPEATS,
         IDLE_TIMEOUT,
-        LAST_COPY,
-        LAST_COPY_KAFKA_3,
-        LAST_COPY_AFTER_FAILOVER,
-        FENCED_LAST_COPY,
-        MANY_LAST_COPIES,
+        LAST_REPLICA,
+        LAST_REPLICA_KAFKA_3,
+        LAST_REPLICA_AFTER_FAILOVER,
+        FENCED_LAST_REPLICA,
+        MANY_LAST_REPLICAS,
         KAFKA_4_0,
         KAFKA_4_2,
         LARGE,

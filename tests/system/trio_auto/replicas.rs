@@ -247,7 +247,10 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &AutoTestbed) {
         await_failback(testbed, &before).await;
         testbed.await_calm().await;
         let limits = throttles(testbed, &loaded.topic.name).await;
-        assert!(limits.is_empty(), "limits for copies are left: {limits:?}");
+        assert!(
+            limits.is_empty(),
+            "reassignment throttles are left: {limits:?}"
+        );
         println!(
             "random: round {round}, {:?}: everything is as before",
             began.elapsed()

@@ -18,7 +18,7 @@ use tanist_model::failover::ruling::GuardRuling;
 use tokio::task::JoinSet;
 
 use crate::gray::{SEEN_TO_GROW, cut_off_followers, inject, spread_load};
-use crate::last_copy::{approve, change, waiting_id};
+use crate::last_replica::{approve, change, waiting_id};
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, intents, until};
 
 /// Creates a topic, and waits until `count` producers write to it.
@@ -45,8 +45,8 @@ pub(crate) async fn start_producers(
     (topic, producers)
 }
 
-/// Followers cannot copy while a producer writes with acks=1. The producer then pauses, and so does
-/// the broker. Neither may start the election that waits for a person.
+/// Followers cannot fetch while a producer writes with acks=1. The producer then pauses, and so
+/// does the broker. Neither may start the election that waits for a person.
 pub(crate) async fn burst_of_acks_one_survives_two_pauses(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "beside-burst").await;
     let plan = TopicPlan::led_by("burst", VICTIM, 1, &testbed.cluster.brokers());

@@ -33,8 +33,8 @@ pub(crate) fn mode_auto() -> TrioOptions {
     TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"))
 }
 
-/// Returns the same options with a limit for copies, so that they take several seconds.
-pub(crate) fn slow_copies() -> TrioOptions {
+/// Returns the same options with a throttle, so that reassignments take several seconds.
+pub(crate) fn slow_reassignments() -> TrioOptions {
     mode_auto().with_setting("change.throttle", "\"10MB\"")
 }
 

@@ -14,7 +14,7 @@ use crate::missing::missing;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, PeopleTestbed, VICTIM, until, with_testbed};
 
-/// Copying takes a few seconds, because the topics are small.
+/// The reassignment takes a few seconds, because the topics are small.
 const CHANGED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Brokers show a change within milliseconds after Tanist has confirmed it.

@@ -153,7 +153,7 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
     }
 }
 
-/// While no follower can copy from b1, which leads all partitions of the topic.
+/// While no follower can fetch from b1, which leads all partitions of the topic.
 async fn ask_while_followers_are_cut_off(
     testbed: &PeopleTestbed,
     nodes: &TestTrio,

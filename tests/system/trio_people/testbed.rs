@@ -159,7 +159,7 @@ impl PeopleTestbed {
     }
 }
 
-/// No follower can copy from the victim.
+/// No follower can fetch from the victim.
 pub(crate) fn followers_cut_off() -> Fault {
     format!("replication-freeze {VICTIM}").parse().unwrap()
 }

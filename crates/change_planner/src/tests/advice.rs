@@ -173,7 +173,7 @@ fn timeouts_of_unread_brokers_are_not_known() {
 }
 
 #[test]
-fn dead_broker_is_drained_unless_it_has_a_last_copy() {
+fn dead_broker_is_drained_unless_it_has_a_last_replica() {
     for (partition, expected) in [
         ("p0 led b1 of 1,2,4 isr 1,2 min 2", true),
         ("p0 led none of 1,2,4 isr 4 min 2", false),

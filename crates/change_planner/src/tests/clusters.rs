@@ -214,13 +214,13 @@ impl Cluster {
                     assert!(steps_done <= index, "step {index} was already done");
                     self.begin(&step);
                     steps_done = index + 1;
-                    if copies(&step) {
+                    if adds_replicas(&step) {
                         let next = next_step(&plan, steps_done, self.metadata(), &[].into());
-                        assert!(matches!(next, NextStep::Copying { .. }), "{next:?}");
+                        assert!(matches!(next, NextStep::Reassigning { .. }), "{next:?}");
                     }
                     self.finish(&step);
                 }
-                NextStep::Copying { .. } => panic!("nothing is being copied"),
+                NextStep::Reassigning { .. } => panic!("nothing is being reassigned"),
                 NextStep::Done => break,
             }
         }
@@ -234,7 +234,7 @@ impl Cluster {
     pub(super) fn begin(&mut self, step: &ChangeStep) {
         let mut metadata = self.metadata().clone();
         if let ChangeStep::Reassign { partitions } = step {
-            for change in partitions.iter().filter(|change| change.copies_data()) {
+            for change in partitions.iter().filter(|change| change.adds_replicas()) {
                 let found = metadata.partitions.get_mut(&change.partition).unwrap();
                 found.replicas = change.to.iter().copied().chain(change.removed()).collect();
                 found.reassigning = true;
@@ -303,11 +303,11 @@ impl Cluster {
     }
 }
 
-fn copies(step: &ChangeStep) -> bool {
+fn adds_replicas(step: &ChangeStep) -> bool {
     let ChangeStep::Reassign { partitions } = step else {
         return false;
     };
-    partitions.iter().any(|change| change.copies_data())
+    partitions.iter().any(|change| change.adds_replicas())
 }
 
 fn new_partition(replicas: &[BrokerId]) -> Partition {

@@ -35,7 +35,7 @@ fn effect(cluster: &Cluster, plan: &ChangePlan, before: &Measurement) -> ChangeE
 }
 
 #[test]
-fn measurement_shows_copies_racks_and_shares() {
+fn measurement_shows_moved_bytes_racks_and_shares() {
     let mut cluster = Cluster::parse(CLUSTER);
     set_traffic(&mut cluster, [60, 0, 0]);
     let plan = cluster.plan(&replicas(3)).unwrap();
@@ -52,14 +52,14 @@ fn measurement_shows_copies_racks_and_shares() {
     assert_eq!(before, expected);
     cluster.carry_out(plan.clone());
     assert_eq!(
-        effect(&cluster, &plan, &before).copied_bytes,
+        effect(&cluster, &plan, &before).moved_bytes,
         None,
         "the new replicas are not read yet"
     );
     cluster.set_sizes(1_000_000_000, None);
     let effect = effect(&cluster, &plan, &before);
     assert_eq!(
-        (effect.copied_bytes, effect.after.racks, effect.worse),
+        (effect.moved_bytes, effect.after.racks, effect.worse),
         (Some(3_000_000_000), Some(3), vec![])
     );
 

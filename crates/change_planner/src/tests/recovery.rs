@@ -9,12 +9,12 @@ use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ChangePlan;
-use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, SurvivingCopy};
+use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, SurvivingReplica};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyResponse, Fact, LogEndOffset, MetadataReading, Observation, OffsetsReading,
-    ReadScope,
+    Fact, LogEndOffset, MetadataReading, Observation, OffsetsReading, ReadScope, ReplicaResponse,
+    SurvivingReplicasReading,
 };
 use tanist_model::fixture::b;
 use tanist_model::kafka::metadata::{
@@ -88,10 +88,10 @@ impl Trial {
     }
 
     /// The trial in which b2 has stopped at 1,000 records, and b3 at 5,000.
-    fn with_copies(min_isr: u16, acknowledged: u64) -> Self {
+    fn with_replicas(min_isr: u16, acknowledged: u64) -> Self {
         let mut trial = Self::new(min_isr, acknowledged);
-        trial.copy(2, 2, 0..1_000, 1_000);
-        trial.copy(3, 2, 0..5_000, 5_000);
+        trial.describe_replica(2, 2, 0..1_000, 1_000);
+        trial.describe_replica(3, 2, 0..5_000, 5_000);
         trial
     }
 
@@ -122,17 +122,23 @@ impl Trial {
         self.change_partition(|_| {});
     }
 
-    fn respond(&mut self, broker: i32, response: CopyResponse) {
-        self.note(Fact::Copies(CopiesReading {
+    fn respond(&mut self, broker: i32, response: ReplicaResponse) {
+        self.note(Fact::SurvivingReplicas(SurvivingReplicasReading {
             broker: b(broker),
             sent_at: self.now,
-            copies: Arc::new([(ID, (LeaderEpoch(3), response))].into()),
+            replicas: Arc::new([(ID, (LeaderEpoch(3), response))].into()),
         }));
     }
 
     /// `offsets` are those of the last epoch.
-    fn copy(&mut self, broker: i32, epoch: i32, offsets: std::ops::Range<u64>, watermark: u64) {
-        let copy = SurvivingCopy {
+    fn describe_replica(
+        &mut self,
+        broker: i32,
+        epoch: i32,
+        offsets: std::ops::Range<u64>,
+        watermark: u64,
+    ) {
+        let replica = SurvivingReplica {
             broker: b(broker),
             last_epoch: Some(LeaderEpoch(epoch)),
             last_epoch_start: Offset(offsets.start),
@@ -140,7 +146,7 @@ impl Trial {
             high_watermark: Offset(watermark),
             open_transactions: Some(Vec::new()),
         };
-        self.respond(broker, CopyResponse::Described(copy));
+        self.respond(broker, ReplicaResponse::Described(replica));
     }
 
     fn plan(&self) -> Result<ChangePlan, ChangeRefusal> {
@@ -158,9 +164,9 @@ impl Trial {
 
     fn losses(&self) -> Vec<(i32, Loss)> {
         let plan = self.plan().unwrap();
-        let copies = plan.recoveries().flat_map(|recovery| recovery.copies());
-        copies
-            .map(|known| (known.copy.broker.0, known.loss))
+        let survivors = plan.recoveries().flat_map(|recovery| recovery.survivors());
+        survivors
+            .map(|known| (known.replica.broker.0, known.loss))
             .collect()
     }
 
@@ -176,15 +182,18 @@ impl Trial {
 
 #[test]
 fn member_of_the_last_isr_loses_nothing() {
-    let losses = Trial::with_copies(2, 5_000).losses();
+    let losses = Trial::with_replicas(2, 5_000).losses();
     assert_eq!(losses, [(3, Loss::Nothing), (2, Loss::AtLeast(4_000))]);
 }
 
 #[test]
 fn min_isr_of_one_never_promises_that_nothing_is_lost() {
-    assert_eq!(Trial::with_copies(1, 5_000).losses()[0], (3, Loss::Unknown));
     assert_eq!(
-        Trial::with_copies(1, 5_500).losses()[0],
+        Trial::with_replicas(1, 5_000).losses()[0],
+        (3, Loss::Unknown)
+    );
+    assert_eq!(
+        Trial::with_replicas(1, 5_500).losses()[0],
         (3, Loss::AtLeast(500))
     );
 }
@@ -192,8 +201,8 @@ fn min_isr_of_one_never_promises_that_nothing_is_lost() {
 #[test]
 fn newer_epoch_beats_longer_log() {
     let mut trial = Trial::new(2, 5_000);
-    trial.copy(2, 0, 0..9_000, 1_000);
-    trial.copy(3, 2, 1_000..5_000, 5_000);
+    trial.describe_replica(2, 0, 0..9_000, 1_000);
+    trial.describe_replica(3, 2, 1_000..5_000, 5_000);
     assert_eq!(
         trial.losses(),
         [(3, Loss::Nothing), (2, Loss::AtLeast(4_000))]
@@ -202,24 +211,24 @@ fn newer_epoch_beats_longer_log() {
 
 #[test]
 fn loss_is_unknown_if_the_last_follower_has_lost_its_log() {
-    let mut trial = Trial::with_copies(2, 1_000);
-    trial.copy(3, 2, 0..10, 0);
+    let mut trial = Trial::with_replicas(2, 1_000);
+    trial.describe_replica(3, 2, 0..10, 0);
     assert_eq!(trial.losses()[0], (2, Loss::Unknown));
 }
 
 #[test]
 fn loss_is_unknown_if_the_missing_replicas_could_acknowledge() {
-    let mut trial = Trial::with_copies(2, 5_000);
-    trial.respond(2, CopyResponse::NoResponse);
+    let mut trial = Trial::with_replicas(2, 5_000);
+    trial.respond(2, ReplicaResponse::NoResponse);
     assert_eq!(trial.losses(), [(3, Loss::Unknown)]);
 }
 
 #[test]
 fn loss_is_unknown_to_a_node_that_has_started_later() {
-    let mut trial = Trial::with_copies(2, 5_000);
-    let copies = std::mem::take(&mut trial.readings).copies;
+    let mut trial = Trial::with_replicas(2, 5_000);
+    let survivors = std::mem::take(&mut trial.readings).surviving_replicas;
     trial.change_partition(|_| {});
-    trial.readings.copies = copies;
+    trial.readings.surviving_replicas = survivors;
     assert_eq!(
         trial.losses(),
         [(3, Loss::Unknown), (2, Loss::AtLeast(4_000))]
@@ -227,20 +236,20 @@ fn loss_is_unknown_to_a_node_that_has_started_later() {
 }
 
 #[test]
-fn copy_without_known_epochs_prevents_a_plan() {
-    let mut trial = Trial::with_copies(2, 5_000);
-    trial.respond(2, CopyResponse::Denied);
+fn replica_without_known_epochs_prevents_a_plan() {
+    let mut trial = Trial::with_replicas(2, 5_000);
+    trial.respond(2, ReplicaResponse::Denied);
     assert_eq!(trial.obstacles(), [RecoveryObstacle::EpochsDenied]);
 }
 
 #[test]
-fn copy_from_before_a_restart_or_a_leader_is_read_again() {
-    let mut restarted = Trial::with_copies(2, 5_000);
+fn replica_is_read_again_after_a_restart_or_a_leader() {
+    let mut restarted = Trial::with_replicas(2, 5_000);
     restarted.set_state(3, BrokerState::Fenced);
     restarted.set_state(3, BrokerState::Active);
     assert_eq!(restarted.obstacles(), [RecoveryObstacle::NotReadYet(b(3))]);
 
-    let mut led = Trial::with_copies(2, 5_000);
+    let mut led = Trial::with_replicas(2, 5_000);
     led.elect(Some(1));
     led.elect(None);
     assert_eq!(led.obstacles(), [RecoveryObstacle::NotReadYet(b(2))]);
@@ -248,7 +257,7 @@ fn copy_from_before_a_restart_or_a_leader_is_read_again() {
 
 #[test]
 fn replica_that_is_being_added_is_never_first() {
-    let mut trial = Trial::with_copies(2, 5_000);
+    let mut trial = Trial::with_replicas(2, 5_000);
     let adding = OngoingReassignment {
         adding: vec![b(3)],
         ..OngoingReassignment::default()
@@ -257,18 +266,21 @@ fn replica_that_is_being_added_is_never_first() {
         sent_at: trial.now,
         partitions: [(ID, adding)].into(),
     });
-    assert_eq!(trial.obstacles(), [RecoveryObstacle::BestCopyIsBeingAdded]);
+    assert_eq!(
+        trial.obstacles(),
+        [RecoveryObstacle::BestReplicaIsBeingAdded]
+    );
 }
 
 #[test]
 fn recovery_stops_if_a_broker_returns_or_another_one_wins() {
-    let mut trial = Trial::with_copies(2, 5_000);
+    let mut trial = Trial::with_replicas(2, 5_000);
     let plan = trial.plan().unwrap();
     assert_eq!(recovery_stop(&plan, 0, &trial.readings), None);
 
     trial.set_state(1, BrokerState::Active);
     let stop = recovery_stop(&plan, 0, &trial.readings);
-    assert_eq!(stop, Some(ChangeRefusal::CopiesChanged));
+    assert_eq!(stop, Some(ChangeRefusal::SurvivingReplicasChanged));
 
     trial.elect(Some(2));
     let stop = recovery_stop(&plan, 1, &trial.readings);
@@ -280,23 +292,23 @@ fn recovery_stops_if_a_broker_returns_or_another_one_wins() {
 
 #[test]
 fn recovery_stops_if_a_silent_replica_responds() {
-    let mut trial = Trial::with_copies(2, 5_000);
-    trial.respond(3, CopyResponse::NoResponse);
+    let mut trial = Trial::with_replicas(2, 5_000);
+    trial.respond(3, ReplicaResponse::NoResponse);
     let plan = trial.plan().unwrap();
     assert_eq!(recovery_stop(&plan, 0, &trial.readings), None);
 
-    trial.copy(3, 2, 0..5_000, 5_000);
+    trial.describe_replica(3, 2, 0..5_000, 5_000);
     let stop = recovery_stop(&plan, 0, &trial.readings);
-    assert_eq!(stop, Some(ChangeRefusal::CopiesChanged));
+    assert_eq!(stop, Some(ChangeRefusal::SurvivingReplicasChanged));
 }
 
 #[test]
-fn successor_of_the_best_copy_is_no_wrong_winner() {
-    let mut trial = Trial::with_copies(2, 5_000);
+fn successor_of_the_best_replica_is_no_wrong_winner() {
+    let mut trial = Trial::with_replicas(2, 5_000);
     let plan = trial.plan().unwrap();
     trial.elect(Some(3));
     trial.elect(Some(2));
 
     let stop = recovery_stop(&plan, 1, &trial.readings);
-    assert_eq!(stop, Some(ChangeRefusal::CopiesChanged));
+    assert_eq!(stop, Some(ChangeRefusal::SurvivingReplicasChanged));
 }

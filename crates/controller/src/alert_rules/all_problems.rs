@@ -16,7 +16,7 @@ use super::changes::{
 use super::log_dirs::{FailedLogDirs, full_disk_problems};
 use super::partitions::{
     add_those_that_need_all_replicas, broker_lost_replicas_problem, cluster_problem, lacks_only,
-    lost_records_problem, lost_replicas_problem, responsible_alert, spare_copy_problem,
+    lost_records_problem, lost_replicas_problem, responsible_alert, spare_replica_problem,
 };
 use super::problem::{AlertProblem, LOGIN, Outages, Situation, has_login_failures};
 use super::tanist::{login_problems, tanist_problems};
@@ -107,7 +107,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec
     let lost_by_broker = state.lost_replicas(&snapshot.metadata);
     unexplained.retain(|one| !lost_replicas.contains(&one.id));
     unexplained.retain(|one| !lost_by_broker.values().any(|lost| lost.contains(&one.id)));
-    problems.extend(spare_copy_problem(&unexplained, &snapshot.metadata));
+    problems.extend(spare_replica_problem(&unexplained, &snapshot.metadata));
     problems.extend(lost_replicas_problem(lost_replicas, &snapshot.metadata));
     problems.extend(
         lost_by_broker

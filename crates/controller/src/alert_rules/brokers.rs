@@ -24,12 +24,12 @@ use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
 use tanist_model::failover::broker_record::{Phase, Suspicion};
-use tanist_model::failover::copying::{CopyObstacle, TightThrottle};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ProbeError, Reachability};
 use tanist_model::failover::plan::{Origin, Purpose};
+use tanist_model::failover::replication::{ElectionObstacle, TightThrottle};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::login::LoginFailure;
@@ -56,7 +56,7 @@ const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 /// How often a broker may fail within a day before that is a ticket, even if it returns each time.
 const FAILURES_MAX: usize = 2;
 
-/// How long brokers may respond or copy slowly. A burst of requests ends sooner.
+/// How long brokers may respond or replicate slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
 
 /// The sessions of clients can end before a node logs in again. Writes that have stopped even
@@ -118,7 +118,7 @@ pub(super) fn outage_problem(
     for failed in &mut brokers {
         // The brokers that had taken over have failed since.
         if matches!(failed.response, Response::FailedOver { .. })
-            && (without_leaders.contains(&failed.broker) || failed.data != BrokerData::Copied)
+            && (without_leaders.contains(&failed.broker) || failed.data != BrokerData::Replicated)
         {
             failed.response = Response::None;
         }
@@ -231,7 +231,7 @@ fn drain_offers(
             !partition.availability.accepts_writes() && partition.blame.down.contains(&broker)
         });
         if (is_own || stops_writes)
-            && broker_data(broker, situation.health, snapshot) == BrokerData::Copied
+            && broker_data(broker, situation.health, snapshot) == BrokerData::Replicated
         {
             offers.extend(drain_offer(broker, &snapshot.metadata, situation.readings));
         }
@@ -365,7 +365,7 @@ fn failed_broker<'a>(
         data: if kind.has_stopped() || kind.hangs() {
             broker_data(broker, situation.health, snapshot)
         } else {
-            BrokerData::Copied
+            BrokerData::Replicated
         },
     }
 }
@@ -456,7 +456,7 @@ pub(super) fn responds_to_most_nodes(
     responded > snapshot.voters.len() / 2
 }
 
-/// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
+/// Returns whether the broker of an incident has stopped fetching, and has not caught up since. Its
 /// finding ends earlier, as soon as fewer than two leaders wait for it.
 pub(super) fn is_still_slow_follower(broker: BrokerId, snapshot: &Snapshot) -> bool {
     snapshot
@@ -476,7 +476,7 @@ fn can_last_while_responding(kind: FindingKind) -> bool {
 
 /// Returns whether a broker's disks may be needed.
 ///
-/// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
+/// If the last broker dies, no metadata shows it any more. So a replica counts only if its broker
 /// responds.
 fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) -> BrokerData {
     let metadata = &snapshot.metadata;
@@ -487,17 +487,17 @@ fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) ->
         .filter(|other| *other != broker && health.of(*other).responds())
         .collect();
 
-    let mut data = BrokerData::Copied;
+    let mut data = BrokerData::Replicated;
     for partition in metadata
         .partitions
         .values()
         .filter(|partition| partition.replicas.contains(&broker))
     {
-        let copies = partition.complete_copies();
-        if copies.iter().eq([&broker]) {
-            return BrokerData::LastCopy;
+        let complete = partition.complete_replicas();
+        if complete.iter().eq([&broker]) {
+            return BrokerData::LastReplica;
         }
-        if partition.leader.is_none() || copies.is_disjoint(&working) {
+        if partition.leader.is_none() || complete.is_disjoint(&working) {
             data = BrokerData::MayBeNeeded;
         }
     }
@@ -510,16 +510,16 @@ fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) ->
 fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
     let mut records: u64 = 0;
     for (id, partition) in led_alone(leader, &situation.snapshot.metadata) {
-        let copied = partition
+        let replicated = partition
             .replicas
             .iter()
             .filter(|replica| **replica != leader)
             .filter_map(|replica| log_end_offset(situation.readings, *replica, id))
             .max();
-        if let Some(copied) = copied
+        if let Some(replicated) = replicated
             && let Some(written) = log_end_offset(situation.readings, leader, id)
         {
-            records = records.saturating_add(written.saturating_sub(copied));
+            records = records.saturating_add(written.saturating_sub(replicated));
         }
     }
     records
@@ -694,10 +694,11 @@ fn steady_count(recorded: u64, current: u64) -> u64 {
     recorded.clamp(10_u64.pow(digits), current)
 }
 
-/// A follower that does not copy for another cause has an alert of its own.
+/// A follower that does not fetch for another cause has an alert of its own.
 fn waits_for_throttle_or_gap(why: &Inaction) -> bool {
-    why.blocking_followers()
-        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle || followers.has_gap())
+    why.blocking_followers().is_some_and(|followers| {
+        followers.cause == ElectionObstacle::Throttle || followers.has_gap()
+    })
 }
 
 fn is_rejected_failback(why: &Inaction) -> bool {

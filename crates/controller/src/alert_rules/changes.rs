@@ -13,10 +13,10 @@ use tanist_model::change::effect::Worsening;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::settings::alert_level::AlertLevel;
-use tanist_observe::throttled_copies::throttled_copies;
+use tanist_observe::slow_replication::slow_replication;
 use tanist_text::render::alerts::{
-    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change, slow_copies,
-    stopped_change,
+    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change,
+    slow_replication_alert, stopped_change,
 };
 
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
@@ -145,7 +145,7 @@ fn was_approved(change: &Change) -> bool {
     change.approvals_needed == 0 || change.approved_at.is_some()
 }
 
-/// Returns the changes that wait for followers that cannot copy. No person may be watching, for
+/// Returns the changes that wait for followers that cannot fetch. No person may be watching, for
 /// example after a maintenance, and other changes wait behind them.
 pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     situation.state.changes.iter().filter_map(|(id, change)| {
@@ -231,10 +231,10 @@ pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem>
         .map(|change| change.partition)
         .collect();
 
-    let copies = throttled_copies(readings, |id| planned.contains(id))?;
+    let slow = slow_replication(readings, |id| planned.contains(id))?;
     Some(AlertProblem::ticket(
         "throttle",
-        slow_copies(&copies, &snapshot.metadata),
+        slow_replication_alert(&slow, &snapshot.metadata),
         THROTTLED_MAX,
     ))
 }

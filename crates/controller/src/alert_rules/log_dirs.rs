@@ -96,7 +96,7 @@ impl<'a> FailedLogDirs<'a> {
             |broker: &BrokerId| self.is_offline(&partition.id, *broker) && self.runs(*broker);
 
         match partition.availability {
-            Availability::NoLeader => partition.copies.iter().any(has_failed),
+            Availability::NoLeader => partition.complete_replicas.iter().any(has_failed),
             Availability::RefusesWrites | Availability::AtMinIsr => {
                 !partition.missing.is_empty() && partition.missing.iter().all(has_failed)
             }
@@ -165,7 +165,7 @@ mod tests {
     use tanist_model::basics::time::Timestamp;
     use tanist_model::failover::observation::{Fact, Observation};
 
-    const LAST_COPY: &str = "p0 led none of 1,2 isr 1 min 1";
+    const LAST_REPLICA: &str = "p0 led none of 1,2 isr 1 min 1";
 
     /// Returns the level and the text of the alert about b1, whose working directory has only p1.
     fn alert(cluster: &str) -> Option<(AlertLevel, String)> {
@@ -205,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn last_copy_is_a_page_that_names_the_recovery() {
-        let (level, text) = alert(&format!("broker b1\n{LAST_COPY}")).unwrap();
+    fn last_replica_is_a_page_that_names_the_recovery() {
+        let (level, text) = alert(&format!("broker b1\n{LAST_REPLICA}")).unwrap();
         assert_eq!(level, AlertLevel::Page);
         assert!(text.contains("recover --broker b1"), "{text}");
         assert!(
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn stopped_broker_keeps_a_ticket_until_it_is_drained() {
-        let (level, text) = alert(&format!("broker b1 fenced\n{LAST_COPY}")).unwrap();
+        let (level, text) = alert(&format!("broker b1 fenced\n{LAST_REPLICA}")).unwrap();
         assert_eq!(level, AlertLevel::Ticket);
         assert!(text.contains("recover first"), "{text}");
 

@@ -1,5 +1,5 @@
-//! Alerts about partitions: those that do not work, have no copy to spare, or have lost replicas or
-//! records.
+//! Alerts about partitions: those that do not work, have no replica to spare, or have lost replicas
+//! or records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use tanist_observe::partition_health::{
 use tanist_observe::tight_throttles::throttle_in_outage;
 use tanist_text::render::alerts::{
     AffectedPartitions, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
-    no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
+    no_replica_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 
 /// The key of the alert about partitions that do not work although no broker has an incident.
@@ -67,7 +67,7 @@ pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<
 /// Returns the alert that covers an unhealthy partition: that of the newest failure among its
 /// missing replicas. If it has no leader, the brokers that Kafka waits for come first.
 ///
-/// `slow_followers` are the brokers whose own alert says that they do not copy.
+/// `slow_followers` are the brokers whose own alert says that they do not fetch.
 pub(super) fn responsible_alert(
     partition: &UnhealthyPartition,
     slow_followers: &BTreeSet<BrokerId>,
@@ -92,7 +92,7 @@ pub(super) fn responsible_alert(
         return None;
     }
 
-    // If no follower copies, the leader is the reason.
+    // If no follower fetches, the leader is the reason.
     if let Some((_, incident)) = partition
         .blame
         .leader
@@ -118,7 +118,7 @@ pub(super) fn responsible_alert(
         return Some(incident.alert);
     }
 
-    // If a broker works but does not copy from the leader, the failures of others are not the
+    // If a broker works but does not fetch from the leader, the failures of others are not the
     // reason. Leaders drop a slow follower one after the other, and its own alert covers that time.
     if partition.availability == Availability::RefusesWrites
         && stuck_followers_of(partition, situation)
@@ -156,8 +156,8 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
 
     AffectedPartitions {
         offline: ids_with(unhealthy, Availability::NoLeader).collect(),
-        last_copies: offline
-            .flat_map(|partition| partition.copies.iter().copied())
+        last_replicas: offline
+            .flat_map(|partition| partition.complete_replicas.iter().copied())
             .collect(),
         under_min_isr: ids_with(unhealthy, Availability::RefusesWrites).collect(),
         at_min_isr: ids_with(unhealthy, Availability::AtMinIsr).collect(),
@@ -255,7 +255,7 @@ pub(super) fn cluster_problem(
         let after = if is_planned {
             PLANNED_UNDER_MIN_ISR_MAX
         } else if unexplained.iter().any(|partition| {
-            failures.not_copying.contains_key(&partition.id)
+            failures.not_fetching.contains_key(&partition.id)
                 || has_missing_replica_in_isr(partition, &snapshot.metadata)
         }) {
             // If the leader still waits for the followers, writes have waited for seconds already.
@@ -329,7 +329,7 @@ fn has_missing_replica_in_isr(partition: &UnhealthyPartition, metadata: &Cluster
         .any(|broker| known.isr.contains(broker))
 }
 
-/// Returns the followers that run but do not copy, so that partitions refuse writes, and their
+/// Returns the followers that run but do not fetch, so that partitions refuse writes, and their
 /// leaders. If either are the reason, returns only these.
 fn stuck_followers(
     unexplained: &[&UnhealthyPartition],
@@ -395,7 +395,8 @@ fn stuck_followers_of<'a>(
     })
 }
 
-/// Adds the partitions whose settings leave no copy to spare. A failure does not end that problem.
+/// Adds the partitions whose settings leave no replica to spare. A failure does not end that
+/// problem.
 pub(super) fn add_those_that_need_all_replicas<'a>(
     unexplained: &mut Vec<&'a UnhealthyPartition>,
     unhealthy: &'a [UnhealthyPartition],
@@ -423,8 +424,8 @@ fn needs_all_replicas(unhealthy: &UnhealthyPartition, metadata: &ClusterMetadata
         })
 }
 
-/// Describes partitions without a copy to spare for which no broker's failure is the reason.
-pub(super) fn spare_copy_problem(
+/// Describes partitions without a replica to spare for which no broker's failure is the reason.
+pub(super) fn spare_replica_problem(
     unexplained: &[&UnhealthyPartition],
     metadata: &ClusterMetadata,
 ) -> Option<AlertProblem> {
@@ -461,7 +462,7 @@ pub(super) fn spare_copy_problem(
         .collect();
     let topics = topic_counts(metadata, &all);
     let by_setting = topic_counts(metadata, &by_setting);
-    let text = no_copy_to_spare(
+    let text = no_replica_to_spare(
         &all.iter().copied().collect(),
         &topics,
         &out_of_sync,

@@ -31,7 +31,7 @@ pub(super) const REPORTED_AFTER: Duration = Duration::from_secs(5);
 pub(super) const PLANNED_UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(50);
 
 /// How long the replicas of a broker that runs may be out of sync. A broker that returns after a
-/// failure needs time to copy records.
+/// failure needs time to replicate records.
 pub(super) const OUT_OF_SYNC_MAX: Duration = Duration::from_mins(15);
 
 /// How long a problem must be over before its alert ends. If it returns earlier, it is the same

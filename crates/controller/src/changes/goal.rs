@@ -31,10 +31,10 @@ pub(super) fn final_status(
     let plan = &change.plan;
     let left = partitions_left(plan, round.step.state, &snapshot.metadata);
 
-    // Only the end of a copy shows which replicas stay. Late metadata can also show a copy that has
-    // ended.
+    // Only the end of a reassignment shows which replicas stay. Late metadata can also show a
+    // reassignment that has ended.
     if plan.replica_changes().next().is_some()
-        && left.iter().any(|id| is_being_copied(id, snapshot))
+        && left.iter().any(|id| is_being_reassigned(id, snapshot))
     {
         return None;
     }
@@ -212,7 +212,7 @@ pub(super) fn other_leaders(
         .collect()
 }
 
-pub(super) fn is_being_copied(id: &PartitionId, snapshot: &Snapshot) -> bool {
+pub(super) fn is_being_reassigned(id: &PartitionId, snapshot: &Snapshot) -> bool {
     snapshot.reassigning.contains(id)
         || snapshot
             .metadata

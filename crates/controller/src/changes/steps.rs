@@ -1,8 +1,8 @@
 //! Carries out requested changes, one after the other.
 //!
-//! Each step becomes a short plan, which takes the same way as a failover. While Kafka copies data,
-//! no plan runs, so a failover never waits. If a broker fails, the copies that stand in the way of
-//! its failover are cancelled, and no new ones begin for a while.
+//! Each step becomes a short plan, which takes the same way as a failover. While Kafka moves data,
+//! no plan runs, so a failover never waits. If a broker fails, the reassignments that stand in the
+//! way of its failover are cancelled, and no new ones begin for a while.
 //!
 //! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
 //! and new topics do not wait for it, nor do recoveries. A demotion passes a change that only waits
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
-use super::goal::{final_status, is_being_copied, other_leaders};
+use super::goal::{final_status, is_being_reassigned, other_leaders};
 use super::promotions::{newly_demoted, promotion_stop};
 use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
@@ -23,8 +23,8 @@ use crate::failover::review::{PlanContext, awaited_outcome, request_review_once}
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_change_planner::{
-    NextStep, ThrottleWatch, basis_holds, copy_refusal, moved_partitions, next_step, recovery_stop,
-    set_throttle,
+    NextStep, ThrottleWatch, basis_holds, moved_partitions, next_step, reassignment_refusal,
+    recovery_stop, set_throttle,
 };
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
@@ -38,12 +38,12 @@ use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
 use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
+use tanist_model::failover::replication::ElectionObstacle;
 use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
@@ -126,7 +126,7 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
 ///
 /// Kafka accepts new partitions only with as many replicas as the existing ones. If both are
 /// approved, the replication factor therefore changes first. The other order would need a new plan
-/// with more copies, and so a new approval.
+/// with more reassignments, and so a new approval.
 pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Option<ChangeWait> {
     if change.has_begun() {
         return None;
@@ -179,9 +179,9 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
         return false;
     }
 
-    // The copies may be its own, if Kafka's response to the first step was lost.
+    // The reassignments may be its own, if Kafka's response to the first step was lost.
     let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
-    !matches!(next, NextStep::Copying { .. })
+    !matches!(next, NextStep::Reassigning { .. })
 }
 
 /// Returns whether a change would give leadership to a broker that was demoted after it was planned.
@@ -246,7 +246,7 @@ fn plan_around_demotions<'a>(
 /// Returns whether it did.
 ///
 /// An election can take effect after its recovery was paused or has ended, for example because the
-/// best copy has failed. So the recovery that has begun last is watched until it is done.
+/// best replica has failed. So the recovery that has begun last is watched until it is done.
 fn stop_outdated_recovery(round: &mut DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
     let recoveries = state
@@ -349,30 +349,30 @@ fn continue_change(
     id: ChangeId,
     change: &Change,
 ) -> NextRequest {
-    let copies = watch_copies(round, id, change);
-    let stop = if copies.must_stop {
-        StopCopies::All
+    let impact = watch_reassignments(round, id, change);
+    let stop = if impact.must_stop {
+        StopReassignments::All
     } else if awaited_failovers(round.step, change).is_empty() {
-        StopCopies::None
-    } else if would_copies_stall_failover(round) {
-        StopCopies::All
+        StopReassignments::None
+    } else if would_reassignments_stall_failover(round) {
+        StopReassignments::All
     } else {
-        StopCopies::OfFailedBrokers
+        StopReassignments::OfFailedBrokers
     };
 
     match next_part(change, round, stop) {
         NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. })
-            if copies.disturb_others =>
+            if impact.disturb_others =>
         {
             record_waiting(round, id.0, Inaction::ReplicasBehind);
         }
         NextPart::Send(stage @ ChangeStage::Step(_), ChangeStep::Reassign { partitions }) => {
             return reassign(round, id, change, stage, partitions);
         }
-        NextPart::Wait if copies.must_stop => record_waiting(round, id.0, Inaction::ReplicasBehind),
+        NextPart::Wait if impact.must_stop => record_waiting(round, id.0, Inaction::ReplicasBehind),
         NextPart::Send(stage, step) => return send(round, id, change, stage, step),
-        NextPart::Copying => {
-            if let Some(bytes_per_s) = copies.new_rate {
+        NextPart::Reassigning => {
+            if let Some(bytes_per_s) = impact.new_rate {
                 let step = set_throttle(&change.plan, bytes_per_s);
                 let stage = ChangeStage::Throttle { bytes_per_s };
                 return send(round, id, change, stage, step);
@@ -472,11 +472,11 @@ fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
         .collect()
 }
 
-/// Returns whether all copies must stop, because they use up a throttle that also names followers
-/// of a failover. These would stall for 30 s in their new leader epoch.
+/// Returns whether all reassignments must stop, because they use up a throttle that also names
+/// followers of a failover. These would stall for 30 s in their new leader epoch.
 ///
 /// A broker that keeps failing does not count, or the change would never end.
-fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
+fn would_reassignments_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
     let failed = failed_brokers(round.step.state)
         .filter(|broker| round.step.state.failure_count(*broker) <= 1)
         .filter(|broker| failed_ago(round.step, *broker) < WAIT_AFTER_FAILURE)
@@ -490,7 +490,8 @@ fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
         .throttles_followers_beside(&failed)
 }
 
-/// Returns whether a copy keeps its partition from getting a failover, or goes to a failed broker.
+/// Returns whether a reassignment keeps its partition from getting a failover, or goes to a failed
+/// broker.
 fn depends_on(
     failed: &BTreeSet<BrokerId>,
     moved: &ReplicaChange,
@@ -558,18 +559,18 @@ fn failed_brokers(state: &State) -> impl Iterator<Item = BrokerId> {
         .map(|(broker, _)| broker)
 }
 
-/// Which running copies must stop.
+/// Which running reassignments must stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum StopCopies {
+enum StopReassignments {
     None,
     /// Those of partitions that depend on a broker which has just failed.
     OfFailedBrokers,
     All,
 }
 
-/// Returns whether a partition keeps all complete copies that it needs if copying stops, because
-/// Kafka then deletes the new replicas. While others are missing, one of them may be the last spare
-/// one.
+/// Returns whether a partition keeps all complete replicas that it needs if the reassignment stops,
+/// because Kafka then deletes the new replicas. While others are missing, one of them may be the
+/// last spare one.
 ///
 /// Brokers that fail together get their incidents one after the other, and stay in the ISR for
 /// seconds. So a new replica that is in sync is deleted only while all old ones respond. Late
@@ -592,11 +593,11 @@ fn keeps_enough_replicas(
 
     // A new replica counts even if its broker has an incident, which stays open for minutes after
     // the broker is back.
-    let deletes_complete_copy = partition
+    let deletes_complete_replica = partition
         .isr
         .iter()
         .any(|broker| !change.from.contains(broker));
-    if !deletes_complete_copy {
+    if !deletes_complete_replica {
         return change.from.iter().any(works);
     }
 
@@ -619,8 +620,8 @@ fn has_outlived(
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
-/// into the order of the new list and leaves it so when copying stops. Minutes later, it would
-/// elect other leaders.
+/// into the order of the new list and leaves it so when the reassignment stops. Minutes later, it
+/// would elect other leaders.
 fn reordered(change: &Change, state: &State, metadata: &ClusterMetadata) -> Vec<ReplicaChange> {
     // If Kafka refuses the old order, removing the throttle matters more.
     if change.failed_attempts > 0 {
@@ -651,14 +652,18 @@ fn reordered(change: &Change, state: &State, metadata: &ClusterMetadata) -> Vec<
 
 enum NextPart {
     Send(ChangeStage, ChangeStep),
-    /// Kafka copies data.
-    Copying,
+    /// Kafka moves data.
+    Reassigning,
     Wait,
     End,
 }
 
-fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
-    if change.status != ChangeStatus::Running || stop != StopCopies::None {
+fn next_part(
+    change: &Change,
+    round: &DecisionContext<'_, '_>,
+    stop: StopReassignments,
+) -> NextPart {
+    if change.status != ChangeStatus::Running || stop != StopReassignments::None {
         return next_part_of_stop(change, round, stop);
     }
 
@@ -680,7 +685,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
             ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)),
             step,
         ),
-        NextStep::Copying { .. } => NextPart::Copying,
+        NextStep::Reassigning { .. } => NextPart::Reassigning,
         NextStep::Done if !change.needs_cleanup => NextPart::End,
         NextStep::Done => match cleanup(change, round).filter(ChangeStep::is_not_empty) {
             Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
@@ -689,12 +694,12 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
     }
 }
 
-/// Returns whether the elections after the last copy wait for a throttle, while the change's own
-/// one is still set. It must then go first, or the change would never end.
+/// Returns whether the elections after the last reassignment wait for a throttle, while the
+/// change's own one is still set. It must then go first, or the change would never end.
 fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
     let is_throttled = change
         .blocking_followers()
-        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle);
+        .is_some_and(|followers| followers.cause == ElectionObstacle::Throttle);
 
     is_throttled
         && change.needs_cleanup
@@ -721,12 +726,12 @@ fn steps_finished(change: &Change) -> usize {
     }
 }
 
-/// Cancels the copies of a change. If the change no longer runs, then restores the replica orders
-/// and removes the throttle.
+/// Cancels the reassignments of a change. If the change no longer runs, then restores the replica
+/// orders and removes the throttle.
 fn next_part_of_stop(
     change: &Change,
     round: &DecisionContext<'_, '_>,
-    stop: StopCopies,
+    stop: StopReassignments,
 ) -> NextPart {
     let snapshot = round.snapshot;
     let metadata = &snapshot.metadata;
@@ -735,28 +740,29 @@ fn next_part_of_stop(
         .chain(just_failed.iter().copied())
         .collect();
 
-    let stops_all = stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running;
+    let stops_all =
+        stop != StopReassignments::OfFailedBrokers || change.status != ChangeStatus::Running;
     let partitions: PartitionSet = change
         .plan
         .replica_changes()
-        .filter(|moved| is_being_copied(&moved.partition, snapshot))
+        .filter(|moved| is_being_reassigned(&moved.partition, snapshot))
         // A removal that Kafka does not list has ended, whatever late metadata shows.
-        .filter(|moved| moved.copies_data() || snapshot.reassigning.contains(&moved.partition))
+        .filter(|moved| moved.adds_replicas() || snapshot.reassigning.contains(&moved.partition))
         .filter(|moved| stops_all || depends_on(&just_failed, moved, metadata))
         .filter(|moved| keeps_enough_replicas(moved, round, &dead))
         .map(|moved| moved.partition)
         .collect();
     if !partitions.is_empty() {
         let step = ChangeStep::CancelReassignments { partitions };
-        return NextPart::Send(ChangeStage::StopCopying, step);
+        return NextPart::Send(ChangeStage::StopReassigning, step);
     }
 
-    // While a copy is kept because others are missing, its throttle must stay.
-    let is_copying = change
+    // While a reassignment is kept because others are missing, its throttle must stay.
+    let is_reassigning = change
         .plan
         .replica_changes()
-        .any(|moved| is_being_copied(&moved.partition, snapshot));
-    if change.status == ChangeStatus::Running || is_copying {
+        .any(|moved| is_being_reassigned(&moved.partition, snapshot));
+    if change.status == ChangeStatus::Running || is_reassigning {
         return NextPart::Wait;
     }
 
@@ -764,7 +770,7 @@ fn next_part_of_stop(
         let partitions = reordered(change, round.step.state, metadata);
         if !partitions.is_empty() {
             let step = ChangeStep::Reassign { partitions };
-            return NextPart::Send(ChangeStage::StopCopying, step);
+            return NextPart::Send(ChangeStage::StopReassigning, step);
         }
     }
 
@@ -777,26 +783,30 @@ fn next_part_of_stop(
     NextPart::Wait
 }
 
-/// How the copies of a change affect other replicas.
+/// How the reassignments of a change affect other replicas.
 #[derive(Debug, Clone, Copy, Default)]
-struct Copies {
-    /// Other replicas have fallen behind, so no new copies may begin.
+struct ReassignmentImpact {
+    /// Other replicas have fallen behind, so no new reassignments may begin.
     disturb_others: bool,
-    /// Another limit for copies would be better.
+    /// Another reassignment throttle would be better.
     new_rate: Option<u64>,
     must_stop: bool,
 }
 
-fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
+fn watch_reassignments(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+) -> ReassignmentImpact {
     let now = round.step.now.at;
     let metadata = &round.snapshot.metadata;
     let memory = round.memories.entry(id.0).or_default();
-    let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
+    let is_under_way = change.has_begun() && change.status == ChangeStatus::Running;
     let planned = match change.plan.preview.throttle_bytes_per_s {
-        Some(planned) if copies_now => planned,
+        Some(planned) if is_under_way => planned,
         _ => {
             memory.throttle = None;
-            return Copies::default();
+            return ReassignmentImpact::default();
         }
     };
 
@@ -814,7 +824,7 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
 
     let current = change.throttle_bytes_per_s.unwrap_or(planned);
     let rate = watch.next_rate(now, &change.plan, metadata, &unstable, current);
-    Copies {
+    ReassignmentImpact {
         disturb_others: watch.is_worse(),
         new_rate: rate.filter(|rate| *rate != current),
         must_stop: rate.is_none(),
@@ -833,7 +843,9 @@ fn send(
     let policy = &round.step.options.policy;
     if !change.has_begun() && change.plan.partition_count() > 0 {
         let readings = round.step.observations.tracker.readings();
-        if let Some(why) = copy_refusal(&change.plan, readings, &round.step.state.past_changes()) {
+        if let Some(why) =
+            reassignment_refusal(&change.plan, readings, &round.step.state.past_changes())
+        {
             round
                 .records
                 .write_status(id, ChangeStatus::OutOfDate { why });

@@ -15,7 +15,7 @@ pub(crate) fn summary(
     change: &Change,
 ) -> ChangeSummary {
     let state = context.state;
-    let copying = copy_progress(change, context.metadata());
+    let reassigning = reassignment_progress(change, context.metadata());
 
     ChangeSummary {
         id,
@@ -26,8 +26,8 @@ pub(crate) fn summary(
         status: change.status.clone(),
         approvals: change.approvals.clone(),
         approvals_needed: change.approvals_needed,
-        copying,
-        seconds_left: copying.and_then(|(left, all)| change.seconds_left(left, all)),
+        reassigning,
+        seconds_left: reassigning.and_then(|(left, all)| change.seconds_left(left, all)),
         waits: waits_for(context, id, change),
         throttle_bytes_per_s: change.throttle_bytes_per_s,
         deleted_records: change.deleted_records,
@@ -36,16 +36,19 @@ pub(crate) fn summary(
     }
 }
 
-/// Returns how many partitions are still to be copied, and how many the change copies in all.
-/// `None` if it has no reassignment.
-fn copy_progress(change: &Change, metadata: Option<&ClusterMetadata>) -> Option<(u32, u32)> {
+/// Returns how many partitions are still to be reassigned, and how many the change reassigns in
+/// all. `None` if it has no reassignment.
+fn reassignment_progress(
+    change: &Change,
+    metadata: Option<&ClusterMetadata>,
+) -> Option<(u32, u32)> {
     let mut progress: Option<(usize, usize)> = None;
     for step in &change.plan.steps {
         if let ChangeStep::Reassign { partitions } = step {
             let (left, all) = progress.get_or_insert((0, 0));
             *left += partitions
                 .iter()
-                .filter(|moved| !is_copied(moved, metadata))
+                .filter(|moved| !is_reassigned(moved, metadata))
                 .count();
             *all += partitions.len();
         }
@@ -58,8 +61,8 @@ fn copy_progress(change: &Change, metadata: Option<&ClusterMetadata>) -> Option<
     ))
 }
 
-/// A deleted partition has nothing left to copy.
-fn is_copied(moved: &ReplicaChange, metadata: Option<&ClusterMetadata>) -> bool {
+/// A deleted partition has nothing left to move.
+fn is_reassigned(moved: &ReplicaChange, metadata: Option<&ClusterMetadata>) -> bool {
     let Some(metadata) = metadata else {
         return false;
     };
@@ -123,7 +126,7 @@ fn waits_for(
             (is_checked && change.approvals.is_empty() && !has_passed).then_some(ChangeWait::Review)
         }
         ChangeStatus::Paused { .. } | ChangeStatus::Rejected { .. }
-            if is_copying(context, change) =>
+            if is_reassigning(context, change) =>
         {
             cannot_act(context)
         }
@@ -131,8 +134,8 @@ fn waits_for(
     }
 }
 
-/// Returns whether Kafka copies data for a change now.
-fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
+/// Returns whether Kafka moves data for a change now.
+fn is_reassigning(context: &StepContext<'_>, change: &Change) -> bool {
     if !change.is_active() {
         return false;
     }
@@ -146,10 +149,10 @@ fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
     })
 }
 
-/// Returns the change for which Kafka copies data now. Only one moves partitions at a time.
-pub(crate) fn copying_change(context: &StepContext<'_>) -> Option<ChangeId> {
+/// Returns the change for which Kafka moves data now. Only one moves partitions at a time.
+pub(crate) fn reassigning_change(context: &StepContext<'_>) -> Option<ChangeId> {
     let (id, change) = context.state.queue().into_iter().next()?;
-    is_copying(context, change).then_some(id)
+    is_reassigning(context, change).then_some(id)
 }
 
 /// Returns the changes that have not ended, the newest first.

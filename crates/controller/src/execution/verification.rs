@@ -179,7 +179,7 @@ fn lasting_difference(
     }
 }
 
-/// Returns a refusal if an election has taken place, although the best copy does not lead.
+/// Returns a refusal if an election has taken place, although the best replica does not lead.
 fn lost_election(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> Option<StepRefusal> {
     let partition = metadata.partitions.get(&recovery.partition)?;
     (partition.leader_epoch > recovery.leader_epoch).then_some(StepRefusal::NotConfirmed)

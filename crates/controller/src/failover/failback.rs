@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::records::IncidentRef;
 use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
-use tanist_failover::votes::{copies_later_than_most, is_slower_than_most};
+use tanist_failover::votes::{fetches_later_than_most, is_slower_than_most};
 use tanist_model::audit::record::Resolution;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
@@ -67,7 +67,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_) => return,
     }
     if record.repair.failed_trial.is_some() {
-        return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
+        return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotReplicated));
     }
 
     // An open request can last for 30 minutes, and the outage cannot end before it does. A plan
@@ -113,7 +113,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
 
             // An objection of the guard says more, such as how many records the broker lacks.
             let is_held = matches!(proposal.ruling(), Some(GuardRuling::Held(_)));
-            if !is_held && copies_later_than_most(broker, snapshot) {
+            if !is_held && fetches_later_than_most(broker, snapshot) {
                 record_waiting(round, id, Inaction::NoPlan(NoPlan::Slow));
             } else {
                 round.decide(IncidentRef::Open(id), &proposal);

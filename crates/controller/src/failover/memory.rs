@@ -65,7 +65,7 @@ pub(crate) struct IncidentMemory {
     pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,
     /// Since when a plan waits for its review, and when it last did.
     pub(crate) awaits_review: Option<(Timestamp, Timestamp)>,
-    /// Only for a change that copies data under a limit.
+    /// Only for a change that moves data under a limit.
     pub(crate) throttle: Option<ThrottleWatch>,
 }
 

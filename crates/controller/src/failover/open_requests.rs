@@ -242,9 +242,9 @@ fn removals(
 /// refuse.
 ///
 /// Like every plan, it needs the guard and a commit (invariants 2 and 3), and waits for a running
-/// plan (invariant 9). Kafka may finish the removal first. The partition then has one copy less,
-/// but loses no acknowledged record, and `lost_replicas.rs` requests the replica again once its
-/// broker is healthy.
+/// plan (invariant 9). Kafka may finish the removal first. The partition then has one replica
+/// fewer, but loses no acknowledged record, and `lost_replicas.rs` requests the replica again once
+/// its broker is healthy.
 fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
     let snapshot = round.snapshot;
     let known = &snapshot.metadata.partitions;

@@ -71,12 +71,12 @@ fn next_transition(
     }
 
     // A suspected broker leads after a failed trial, or if its failover never ran. Followers that
-    // copy from it then clear it too.
+    // fetch from it then clear it too.
     let suspected_at = *record.suspicions.values().max()?;
     let suspected_for = round.snapshot.taken_at.since(suspected_at);
     let since = round.step.now.at.minus(suspected_for);
-    is_copied_from(round, broker, since, failing)
-        .then_some(Transition::Cleared(Proof::FollowersCopied))
+    is_fetched_from(round, broker, since, failing)
+        .then_some(Transition::Cleared(Proof::FollowersFetched))
 }
 
 /// Returns the result of a trial, or `None` while it goes on.
@@ -104,18 +104,18 @@ fn judge_trial(
     let memory = round.memories.entry(incident).or_default();
     let since = *memory.trial_watched_since.get_or_insert(now);
 
-    let all_have_copied = followers
+    let all_have_fetched = followers
         .iter()
-        .all(|follower| has_copied(readings, *follower, id, since));
-    if !followers.is_empty() && all_have_copied {
-        return Some(Transition::Cleared(Proof::FollowersCopied));
+        .all(|follower| has_fetched(readings, *follower, id, since));
+    if !followers.is_empty() && all_have_fetched {
+        return Some(Transition::Cleared(Proof::FollowersFetched));
     }
 
     let still_for = readings
         .log_end_offsets
         .get(&broker)
         .and_then(|own| own.still_for(&id));
-    let is_idle = !trial.needs_copy && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
+    let is_idle = !trial.needs_fetch && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
     if !is_idle && now.since(since) < TRIAL_TIMEOUT {
         if now >= memory.trial_probe_due_at {
             memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
@@ -129,19 +129,19 @@ fn judge_trial(
     }
 
     let stays_behind = followers.iter().any(|follower| {
-        !has_copied(readings, *follower, id, since) && is_behind(readings, *follower, broker, id)
+        !has_fetched(readings, *follower, id, since) && is_behind(readings, *follower, broker, id)
     });
-    if trial.needs_copy || stays_behind {
+    if trial.needs_fetch || stays_behind {
         Some(Transition::TrialFailed)
     } else {
-        Some(Transition::Cleared(Proof::NothingToCopy))
+        Some(Transition::Cleared(Proof::NothingToFetch))
     }
 }
 
-fn has_copied(readings: &Readings, follower: BrokerId, id: PartitionId, since: Timestamp) -> bool {
+fn has_fetched(readings: &Readings, follower: BrokerId, id: PartitionId, since: Timestamp) -> bool {
     readings
-        .copied_by(follower, since)
-        .any(|(copied, _)| copied == id)
+        .fetched_by(follower, since)
+        .any(|(fetched, _)| fetched == id)
 }
 
 /// Returns whether both log end offsets are known, and the follower's is lower.
@@ -169,9 +169,9 @@ fn working_followers(partition: &Partition, failing: &[BrokerId]) -> Vec<BrokerI
         .collect()
 }
 
-/// Returns whether all working followers of one of its partitions have copied from a leader since
+/// Returns whether all working followers of one of its partitions have fetched from a leader since
 /// this time.
-fn is_copied_from(
+fn is_fetched_from(
     round: &DecisionContext<'_, '_>,
     leader: BrokerId,
     since: Timestamp,
@@ -184,21 +184,21 @@ fn is_copied_from(
     }
 
     let readings = round.step.observations.tracker.readings();
-    let mut copied_by: BTreeMap<PartitionId, BTreeSet<BrokerId>> = BTreeMap::new();
+    let mut fetched_by: BTreeMap<PartitionId, BTreeSet<BrokerId>> = BTreeMap::new();
     for follower in snapshot.metadata.brokers.keys() {
-        for (id, source) in readings.copied_by(*follower, since) {
+        for (id, source) in readings.fetched_by(*follower, since) {
             if source == leader {
-                copied_by.entry(id).or_default().insert(*follower);
+                fetched_by.entry(id).or_default().insert(*follower);
             }
         }
     }
 
-    copied_by.iter().any(|(id, copying)| {
+    fetched_by.iter().any(|(id, fetching)| {
         let partition = snapshot.metadata.partitions.get(id);
         partition.is_some_and(|partition| {
             working_followers(partition, failing)
                 .iter()
-                .all(|follower| copying.contains(follower))
+                .all(|follower| fetching.contains(follower))
         })
     })
 }

@@ -29,7 +29,7 @@ use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning};
 use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
-use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::review::{NoReview, Review};
 use tanist_model::kafka::metadata::{ClusterMetadata, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
@@ -163,7 +163,7 @@ pub(crate) fn answer_repeated(
         None => OperatorResponse::Done {
             record: None,
             plan: None,
-            copying: None,
+            reassigning: None,
         },
     }
 }
@@ -389,9 +389,9 @@ fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) ->
         .is_ok_and(|new| usize::from(new.approvals_needed) > enough)
 }
 
-/// Returns whether a recovery would now show other copies or another loss than the approver has
+/// Returns whether a recovery would now show other replicas or another loss than the approver has
 /// seen.
-fn has_other_copies(
+fn has_other_survivors(
     change: &Change,
     new: &Result<Change, ChangeRefusal>,
     metadata: Option<&ClusterMetadata>,
@@ -406,7 +406,7 @@ fn has_other_copies(
 /// Returns whether the approvals of a change also hold for its new plan.
 ///
 /// People who approve more partitions decide about their number and the warnings. The partitions
-/// are empty, so it costs nothing to put them on other brokers. Every other new plan can copy or
+/// are empty, so it costs nothing to put them on other brokers. Every other new plan can move or
 /// delete data that these people have not seen.
 fn keeps_approvals(old: &Change, new: &Change) -> bool {
     old.plan.partition_total().is_some()
@@ -812,7 +812,7 @@ impl RequestContext<'_, '_> {
             && !change.by_assistant
     }
 
-    /// Lets a running change move leaders, although these followers cannot copy.
+    /// Lets a running change move leaders, although these followers cannot fetch.
     fn override_guard(
         &mut self,
         id: ChangeId,
@@ -881,7 +881,7 @@ impl RequestContext<'_, '_> {
         if self.step.log_time >= expires_at
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
-            || has_other_copies(change, &new, self.step.metadata())
+            || has_other_survivors(change, &new, self.step.metadata())
             || is_incomplete(change, &new)
         {
             return self.replace_change(id, change, new);

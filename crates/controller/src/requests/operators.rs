@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::status::{differences, maintenance};
-use crate::changes::views::copying_change;
+use crate::changes::views::reassigning_change;
 use crate::context::StepContext;
 use crate::failover::decision::{Proposal, act_verdict};
 use crate::failover::memory::IncidentMemories;
@@ -94,7 +94,7 @@ impl<'b> RequestContext<'_, 'b> {
                 let answer = OperatorResponse::Done {
                     record: None,
                     plan: None,
-                    copying: copying_change(self.step),
+                    reassigning: reassigning_change(self.step),
                 };
                 self.record_and_answer(IncidentRef::None, body, answer)
             }
@@ -139,7 +139,7 @@ impl<'b> RequestContext<'_, 'b> {
             OperatorResponse::Done {
                 record: None,
                 plan,
-                copying: None,
+                reassigning: None,
             },
         )
     }
@@ -173,7 +173,7 @@ impl<'b> RequestContext<'_, 'b> {
                 None => OperatorResponse::Done {
                     record: None,
                     plan: None,
-                    copying: None,
+                    reassigning: None,
                 },
             },
         )
@@ -322,7 +322,7 @@ impl<'b> RequestContext<'_, 'b> {
             .ruling()
             .and_then(|new| pending.unseen_followers(new))
         {
-            let objection = Objection::CannotCopy(followers.clone());
+            let objection = Objection::WouldStallOrTruncate(followers.clone());
             return refused(RequestRefusal::Held(vec![objection]));
         }
 
@@ -515,7 +515,7 @@ impl<'b> RequestContext<'_, 'b> {
                 OperatorResponse::Done {
                     record: None,
                     plan: Some(plan),
-                    copying: None,
+                    reassigning: None,
                 },
             ),
             GuardRuling::NeedsApproval {

@@ -51,7 +51,7 @@ impl RequestContext<'_, '_> {
         let done = OperatorResponse::Done {
             record: None,
             plan: None,
-            copying: None,
+            reassigning: None,
         };
         self.records
             .write_for(self.sender, IncidentRef::None, body, done);

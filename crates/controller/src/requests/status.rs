@@ -12,7 +12,7 @@ use crate::state::{Incident, PendingApproval, State};
 use tanist_change_planner::tanist_settings::unknown_settings;
 use tanist_failover::detect::{BrokerHealth, ClusterHealth, current_kind};
 use tanist_failover::plan::{healthy_for, is_all_restored};
-use tanist_failover::votes::{copies_later_than_most, is_slower_than_most};
+use tanist_failover::votes::{fetches_later_than_most, is_slower_than_most};
 use tanist_model::answer::impact::{BrokerTrouble, PartitionsAtRisk};
 use tanist_model::answer::response::{NotFound, OperatorResponse};
 use tanist_model::answer::risk::UnavailableProbe;
@@ -314,7 +314,7 @@ fn failback_view(
     let stable_time = policy.act.failback_after;
     let is_slow = health.finding.is_none()
         && (is_slower_than_most(broker, snapshot, policy)
-            || copies_later_than_most(broker, snapshot));
+            || fetches_later_than_most(broker, snapshot));
     let remaining = match healthy_for(broker, snapshot) {
         Some(healthy_for) => stable_time.saturating_sub(healthy_for),
         // A broker that needs seconds for each response never counts as healthy.

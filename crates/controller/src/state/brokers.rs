@@ -15,13 +15,13 @@ use tanist_model::failover::broker_record::{
     BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
     Phase, Repair, Restored, Suspicion, Transition, Trial,
 };
-use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::outcome::{Outcome, StepStatus};
 use tanist_model::failover::plan::{Action, Move, Origin, OriginalAssignment, Plan, Purpose};
+use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
@@ -489,7 +489,7 @@ impl State {
     ///
     /// A plan can be made just before Tanist learns of another tool's reassignment. The partition
     /// is skipped then, but its list with both the old and the new replicas is remembered already.
-    /// Tanist would later take the old replicas for lost, and copy them back.
+    /// Tanist would later take the old replicas for lost, and move them back.
     pub(super) fn forget_temporary_orders(&mut self, snapshot: &Snapshot) {
         if snapshot.reassigning.is_empty() || self.original_orders.is_empty() {
             return;
@@ -788,7 +788,7 @@ fn begin_other_fault(record: &mut BrokerRecord, finding: &Finding) {
     if had_gap && let Some(outage) = &mut record.outage {
         record.repair.fault_left_to_person = Some(finding.kind);
         outage.gap_left_to_person = Some(BlockingFollowers {
-            cause: CopyObstacle::UnreadLeader,
+            cause: ElectionObstacle::UnreadLeader,
             brokers: [finding.broker].into(),
             records: None,
         });
@@ -833,13 +833,13 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
     } else {
         1
     };
-    let needs_copy = snapshot.may_lead(broker).is_suspected()
+    let needs_fetch = snapshot.may_lead(broker).is_suspected()
         && write_rate(&partition, moved.leader, snapshot) >= rate_min;
 
     Some(Trial {
         partition,
         began_at: snapshot.taken_at,
-        needs_copy,
+        needs_fetch,
     })
 }
 

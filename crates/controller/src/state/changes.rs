@@ -456,7 +456,7 @@ impl State {
                 change.needs_cleanup |=
                     outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
             }
-            ChangeStage::StopCopying => {}
+            ChangeStage::StopReassigning => {}
             ChangeStage::Cleanup => {
                 if outcome.status == OutcomeStatus::Done {
                     note_cleanup(change, plan);
@@ -639,7 +639,7 @@ fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, out
             change.needs_cleanup = false;
             change.rates_left_on.clear();
         }
-        ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
+        ChangeStage::Step(_) | ChangeStage::StopReassigning | ChangeStage::Throttle { .. } => {}
     }
 }
 

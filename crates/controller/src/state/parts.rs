@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use tanist_model::audit::chunk::ChunkError;
 use tanist_model::basics::canonical_json::CanonicalError;
-use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::kafka::metadata::PartitionSet;
 
@@ -124,7 +124,7 @@ pub enum UnappliedEntry {
 impl PendingApproval {
     /// Returns the reason for an approval in a later ruling, if people were not shown it.
     ///
-    /// Followers that cannot copy matter only for an undo. They must not delay a failover.
+    /// Followers that cannot fetch matter only for an undo. They must not delay a failover.
     pub(crate) fn unseen_followers<'a>(
         &self,
         ruling: &'a GuardRuling,

@@ -188,7 +188,7 @@ fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
 }
 
 #[test]
-fn alert_names_the_leader_from_which_followers_do_not_copy() {
+fn alert_names_the_leader_from_which_followers_do_not_fetch() {
     let mut world = failing_over();
     world.peers_say(GONE);
     world.live(Duration::from_secs(20));

@@ -117,11 +117,11 @@ fn failed_trial_keeps_its_partition_and_gets_a_ticket() {
 
     let moved = &world.sent.last().unwrap().step.action.moves()[0];
     assert_eq!((moved.new_leader, moved.partitions.len()), (VICTIM, 1));
-    assert_eq!(waits(&world).last(), Some(&"not copied"));
+    assert_eq!(waits(&world).last(), Some(&"not replicated"));
     let alert = &world.controller.state().alerts[&incident.to_string()];
     assert_eq!(
         alert.title,
-        "b1 cannot lead its partitions again, because other brokers do not copy from it"
+        "b1 cannot lead its partitions again, because other brokers do not fetch from it"
     );
 
     // An operator has corrected the address.
@@ -132,7 +132,7 @@ fn failed_trial_keeps_its_partition_and_gets_a_ticket() {
 }
 
 #[test]
-fn cut_off_leader_must_show_that_followers_copy() {
+fn cut_off_leader_must_show_that_followers_fetch() {
     let failback_without_writes = |suspicion: Option<Suspicion>| {
         let mut world = failed_over(quick_failback(Mode::Auto));
         world.growing = [2, 3].map(BrokerId).into();
@@ -149,7 +149,7 @@ fn cut_off_leader_must_show_that_followers_copy() {
             .extend(suspicion.map(|suspicion| (suspicion, at)));
 
         world.live(Duration::from_secs(30));
-        (endings(&world), waits(&world).contains(&"not copied"))
+        (endings(&world), waits(&world).contains(&"not replicated"))
     };
 
     assert_eq!(
@@ -173,9 +173,9 @@ fn waits(world: &World) -> Vec<&'static str> {
             ..
         } => Some("no eligible replica"),
         Body::InactionRepeated {
-            why: Inaction::NoPlan(NoPlan::NotCopied),
+            why: Inaction::NoPlan(NoPlan::NotReplicated),
             ..
-        } => Some("not copied"),
+        } => Some("not replicated"),
         _ => None,
     })
 }

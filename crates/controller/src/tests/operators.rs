@@ -207,8 +207,8 @@ fn pause_lasts_until_resume() {
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }
 
-/// Returns a world in which Kafka copies a replica for the change.
-fn copying(id: ChangeId) -> World {
+/// Returns a world in which Kafka moves a replica for the change.
+fn reassigning(id: ChangeId) -> World {
     let mut world = auto();
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
     let moved = ReplicaChange {
@@ -265,9 +265,9 @@ fn copying(id: ChangeId) -> World {
 }
 
 #[test]
-fn pause_does_not_hide_that_kafka_copies_data() {
+fn pause_does_not_hide_that_kafka_moves_data() {
     let id = ChangeId(IncidentId(2));
-    let mut world = copying(id);
+    let mut world = reassigning(id);
     world.request_and_commit(1, pause());
     let command = ChangeCommand::Pause {
         change: id,
@@ -275,7 +275,7 @@ fn pause_does_not_hide_that_kafka_copies_data() {
     };
     world.request_and_commit(2, RequestBody::Change(command));
     let [
-        (1, OperatorResponse::Done { copying, .. }),
+        (1, OperatorResponse::Done { reassigning, .. }),
         (2, OperatorResponse::Change(view)),
     ] = &world.answers[..]
     else {
@@ -283,7 +283,7 @@ fn pause_does_not_hide_that_kafka_copies_data() {
     };
 
     assert_eq!(
-        (*copying, &view.summary.waits),
+        (*reassigning, &view.summary.waits),
         (Some(id), &Some(ChangeWait::TanistPaused))
     );
     assert!(world.sent.is_empty(), "{:?}", world.sent);

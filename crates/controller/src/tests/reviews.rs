@@ -98,7 +98,7 @@ fn failback_under(
         world.review(answer);
     }
 
-    // No records arrive, so the check of the copies takes its full five seconds.
+    // No records arrive, so the replication check takes its full five seconds.
     world.live(Duration::from_secs(7));
     world
 }
@@ -423,7 +423,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         Statements:
         S1 compression.type changes from unknown to zstd.
         S2 The change can be undone.
-        S3 Costs: copies no data.
+        S3 Costs: moves no data.
         S4 A person has asked for this change.
         S5 Kafka lists all brokers as active.
 
@@ -447,8 +447,8 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S9 For 3 partitions, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 600.
         S10 The logs of 6 partitions were read together after the failure. Healthy followers differ by up to 100 records in such a reading.
         S11 Afterwards, the weakest ISR has 2 replicas that can store new records. That is enough for min.insync.replicas=2.
-        S12 A broker that is taken out of an ISR stays a replica, and rejoins by itself when it copies again.
-        S13 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
+        S12 A broker that is taken out of an ISR stays a replica, and rejoins by itself when it fetches again.
+        S13 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not replicated by then.
         Statements from now:
         S14 The plan was made at least 3 s ago. Its result: done and verified.
         S15 The partitions take acks=all writes again. Over the whole incident, writes stopped for 265 ms.
@@ -477,7 +477,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S11 For 6 partitions, the plan chooses b1. b1: in sync, lag not known, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
         S12 The logs of 6 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
         S13 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
-        S14 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
+        S14 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not replicated by then.
 
     "#]]
     .assert_eq(&briefs.map(|(.., brief)| user_message(&brief) + "\n\n").collect::<String>());

@@ -610,7 +610,7 @@ impl World {
         self.revive_as("");
     }
 
-    /// Restarts the broker, which copies what it has missed, and changes the reports of the other
+    /// Restarts the broker, which fetches what it has missed, and changes the reports of the other
     /// nodes.
     pub(super) fn revive_as(&mut self, peers: &'static str) {
         self.respond_again(peers);

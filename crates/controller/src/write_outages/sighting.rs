@@ -271,7 +271,7 @@ impl Sighting {
             .filter(|replica| !failures.is_in_sync(id, partition, *replica))
             .filter(|replica| partition.isr.contains(replica) || !outlook.settled.accepts_writes())
             .collect();
-        brokers.extend(failures.not_copying.get(id).into_iter().flatten());
+        brokers.extend(failures.not_fetching.get(id).into_iter().flatten());
 
         let runs =
             |broker: &BrokerId| self.metadata.is_active(*broker) && !failures.is_down(*broker);
@@ -401,7 +401,7 @@ fn confirmed_trouble(
         // The nodes abstain, but the broker responds to none of them, and its clients wait.
         BrokerTrouble::Down if kind == FindingKind::Unknown => Some(BrokerTrouble::Down),
         _ if !kind.needs_failover() => None,
-        // It follows the metadata log, so it runs again, and copies from other leaders.
+        // It follows the metadata log, so it runs again, and fetches from other leaders.
         _ if kind != FindingKind::LeaderUnreachable
             && broker
                 .observations

@@ -498,7 +498,7 @@ fn observe(
         is_overdue: false,
     });
 
-    let lags = fault.stops_copying();
+    let lags = fault.stops_fetching();
     observation.metadata_lag = MetadataLag {
         state: if lags {
             MetadataLagState::Lagging(METADATA_RECORDS.into())

@@ -10,7 +10,7 @@
 //! | has crashed | nothing, because Kafka would delete the same records. But the new leader's lag counts if Kafka's own choice cannot be read |
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
-//! the followers have caught up, or a person insists as in `copying`. The same holds if the old
+//! the followers have caught up, or a person insists as in `fetching`. The same holds if the old
 //! leader cannot be read, and takes records or has taken some that no reading shows.
 //!
 //! An old leader also acknowledges `acks=1` records until it learns of the election, and then
@@ -23,11 +23,11 @@ use super::context::GuardContext;
 use crate::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
-use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::plan::{Action, Candidate, LeaderChoice, Origin, Plan, Step};
+use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 
@@ -69,7 +69,7 @@ pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> GapRuling {
         PlanGaps::of(plan, None, context).objection(plan, None),
         earlier_question(plan, context),
     ) {
-        (Some(Objection::CannotCopy(followers)), _) if asks_person => {
+        (Some(Objection::WouldStallOrTruncate(followers)), _) if asks_person => {
             GapRuling::LeftToPerson(followers)
         }
         (_, Some(followers)) => GapRuling::LeftToPerson(followers),
@@ -199,9 +199,9 @@ impl PlanGaps {
             gaps.known.add(gap.records, gap, follower);
         }
 
-        // Kafka elects when a copy has replaced the leader's replica. Tanist cannot choose that
-        // moment, but it begins no such copy while the next leader lags.
-        for change in steps.iter().flat_map(copies) {
+        // Kafka elects when a reassignment has replaced the leader's replica. Tanist cannot choose
+        // that moment, but it begins no such reassignment while the next leader lags.
+        for change in steps.iter().flat_map(additions) {
             if let Some(leader) = metadata
                 .partitions
                 .get(&change.partition)
@@ -233,18 +233,18 @@ impl PlanGaps {
     pub(super) fn objection(
         self,
         plan: &Plan,
-        approved: Option<CopyObstacle>,
+        approved: Option<ElectionObstacle>,
     ) -> Option<Objection> {
         let is_accepted = |cause| match &plan.origin {
             Origin::Change { despite, .. } => despite.contains(&cause),
             _ => approved == Some(cause),
         };
-        let accepts_gap = is_accepted(CopyObstacle::Gap);
+        let accepts_gap = is_accepted(ElectionObstacle::Gap);
         // A plan is approved with one cause, and both of these mean a loss of unknown size.
-        let accepts_unknown_loss = is_accepted(CopyObstacle::UnreadLeader)
-            || is_accepted(CopyObstacle::LeaderLacksMetadata);
+        let accepts_unknown_loss = is_accepted(ElectionObstacle::UnreadLeader)
+            || is_accepted(ElectionObstacle::LeaderLacksMetadata);
         let wait_for = |cause, brokers, records| {
-            Some(Objection::CannotCopy(BlockingFollowers {
+            Some(Objection::WouldStallOrTruncate(BlockingFollowers {
                 cause,
                 brokers,
                 records,
@@ -255,21 +255,21 @@ impl PlanGaps {
         // records that no follower had, and not of those that another choice would now keep.
         if self.overtaken.exceeds_limit() {
             wait_for(
-                CopyObstacle::Gap,
+                ElectionObstacle::Gap,
                 self.overtaken.followers,
                 Some(self.overtaken.records),
             )
         } else if self.known.exceeds_limit() && !accepts_gap {
             wait_for(
-                CopyObstacle::Gap,
+                ElectionObstacle::Gap,
                 self.known.followers,
                 Some(self.known.records),
             )
         } else if !self.unread_leaders.is_empty() && !accepts_gap && !accepts_unknown_loss {
-            wait_for(CopyObstacle::UnreadLeader, self.unread_leaders, None)
+            wait_for(ElectionObstacle::UnreadLeader, self.unread_leaders, None)
         } else if !self.leaders_without_metadata.is_empty() && !accepts_unknown_loss {
             wait_for(
-                CopyObstacle::LeaderLacksMetadata,
+                ElectionObstacle::LeaderLacksMetadata,
                 self.leaders_without_metadata,
                 None,
             )
@@ -356,12 +356,12 @@ fn excess_of_earlier_plans(plan: &Plan, context: &GuardContext<'_>) -> u64 {
     excess.unwrap_or(0)
 }
 
-fn copies(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
+fn additions(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
     let partitions = match &step.action {
         Action::Change(ChangeStep::Reassign { partitions }) => partitions.as_slice(),
         _ => &[],
     };
-    partitions.iter().filter(|change| change.copies_data())
+    partitions.iter().filter(|change| change.adds_replicas())
 }
 
 /// Objects to an early failover of a broker that Kafka would keep, while any of its followers lags.

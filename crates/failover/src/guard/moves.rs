@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{
     Action, CandidateResult, Move, Origin, Plan, Precondition, Step,
 };
+use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::metadata::Partition;
 
@@ -240,7 +240,7 @@ fn check_move(
 }
 
 /// Returns `true` if the settings allow a fast failover, and it can cost the partition only its
-/// replica on `failed`. A broker that may only be pausing must not have its only other copy.
+/// replica on `failed`. A broker that may only be pausing must not have its only other replica.
 fn may_fail_over_fast(
     failed: BrokerId,
     id: &PartitionId,
@@ -275,13 +275,13 @@ fn may_fail_over_fast(
     let has_enough_left =
         min_isr.is_some_and(|min_isr| partition.replicas.len() > usize::from(min_isr));
 
-    let gives_up_other_copy = partition.isr.len() == 2
+    let gives_up_other_replica = partition.isr.len() == 2
         && context.unreachable_votes(failed) >= context.votes_needed()
         && !context.mostly_refused(failed);
 
     is_allowed
         && !has_no_response
-        && !gives_up_other_copy
+        && !gives_up_other_replica
         && has_enough_left
         && partition.isr.len() == partition.replicas.len()
 }

@@ -182,8 +182,8 @@ fn check_new_min_isr(
     object_to(stopped, Objection::MinIsr, objections);
 }
 
-/// An unclean election is allowed only for a partition that has had no leader since its copies
-/// were read, and only of a running replica to which no other copy is superior (invariant 7).
+/// An unclean election is allowed only for a partition that has had no leader since its replicas
+/// were read, and only of a running replica to which no other is superior (invariant 7).
 ///
 /// An open request of a fast failover does not hold it: the partition would stay down for up to
 /// half an hour, and the order is read back just before the election.
@@ -199,7 +199,7 @@ fn check_recovery(
         return;
     };
 
-    let best = &recovery.best.copy;
+    let best = &recovery.best.replica;
     if partition.leader.is_some()
         || partition.leader_epoch != recovery.leader_epoch
         || !metadata.is_active(best.broker)
@@ -207,10 +207,11 @@ fn check_recovery(
         objections.insert(Objection::ClusterStateChanged);
     }
 
-    let has_better_copy = recovery.others.iter().any(|other| {
-        (other.copy.last_epoch, other.copy.log_end_offset) > (best.last_epoch, best.log_end_offset)
+    let has_better_replica = recovery.others.iter().any(|other| {
+        (other.replica.last_epoch, other.replica.log_end_offset)
+            > (best.last_epoch, best.log_end_offset)
     });
-    if has_better_copy {
+    if has_better_replica {
         objections.insert(Objection::TargetNotInSync {
             partition: id,
             target: best.broker,

@@ -12,12 +12,12 @@ use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::{ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::failover::broker_record::BrokerOutage;
-use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, Purpose};
+use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle, ExhaustedThrottle};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::failover::snapshot::Snapshot;
@@ -563,7 +563,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::BlastRadius { .. } => blast_radius,
         Objection::ClientTraffic { .. } => client_traffic,
         Objection::TargetNotInSync { .. } => target_not_in_sync,
-        Objection::CannotCopy(_) => throttle_holds_plans_that_can_wait,
+        Objection::WouldStallOrTruncate(_) => throttle_holds_plans_that_can_wait,
         Objection::NotAPermutation { .. } => not_a_permutation,
         Objection::MayHaltControllers(_) => may_halt_controllers,
         Objection::MayLoseReplicas(_) => may_lose_replicas,
@@ -693,7 +693,7 @@ fn unknown_gap_of_an_unreachable_leader_needs_a_person() {
 
         let ruling = guard(&plan, Some(&finding), &snapshot, &policy);
         let cause = ruling.blocking_followers().map(|followers| followers.cause);
-        assert_eq!(cause, Some(CopyObstacle::UnreadLeader));
+        assert_eq!(cause, Some(ElectionObstacle::UnreadLeader));
     }
 }
 
@@ -816,7 +816,10 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
     );
 
     // The six partitions may lack 100 records each, and 1,000 more together.
-    assert_eq!(names(&change("gap p0..p5 b1 0 lag 267\n")), ["CannotCopy"]);
+    assert_eq!(
+        names(&change("gap p0..p5 b1 0 lag 267\n")),
+        ["WouldStallOrTruncate"]
+    );
     assert_eq!(change("gap p0..p5 b1 0 lag 266\n"), []);
     assert_eq!(change("gap p0..p5 b3 9000 lag 9000\n"), []);
 }
@@ -955,9 +958,9 @@ fn throttled(broker: i32, is_used_up_now: bool) -> (Snapshot, Policy) {
     (snapshot, policy)
 }
 
-fn cannot_copy(broker: i32, cause: CopyObstacle) -> [Objection; 1] {
+fn cannot_fetch(broker: i32, cause: ElectionObstacle) -> [Objection; 1] {
     let brokers = [BrokerId(broker)].into();
-    [Objection::CannotCopy(BlockingFollowers {
+    [Objection::WouldStallOrTruncate(BlockingFollowers {
         cause,
         brokers,
         records: None,
@@ -967,7 +970,7 @@ fn cannot_copy(broker: i32, cause: CopyObstacle) -> [Objection; 1] {
 /// The objections to a change that gives p0 to b1. They are the same just before the step.
 fn objections_to_change(
     (snapshot, policy): &(Snapshot, Policy),
-    despite: Option<CopyObstacle>,
+    despite: Option<ElectionObstacle>,
 ) -> Vec<Objection> {
     let origin = Origin::Change {
         change: ChangeId(IncidentId(5)),
@@ -985,7 +988,7 @@ fn objections_to_change(
 
 #[test]
 fn throttle_holds_plans_that_can_wait() {
-    let expected = cannot_copy(3, CopyObstacle::Throttle);
+    let expected = cannot_fetch(3, ElectionObstacle::Throttle);
     assert_eq!(objections_to_change(&throttled(3, true), None), expected);
 
     let (snapshot, policy) = throttled(3, true);
@@ -1009,10 +1012,13 @@ fn throttle_holds_a_failover_until_a_crash() {
     let lasting = "n1 sees b1 refused 60s\nn2 sees b1 refused 60s\nn3 sees b1 refused 60s\n";
 
     assert_eq!(check(&crashed("")), []);
-    assert_eq!(check(&refused("")), cannot_copy(1, CopyObstacle::Throttle));
+    assert_eq!(
+        check(&refused("")),
+        cannot_fetch(1, ElectionObstacle::Throttle)
+    );
     assert_eq!(
         check(&refused(lasting)),
-        cannot_copy(1, CopyObstacle::Throttle)
+        cannot_fetch(1, ElectionObstacle::Throttle)
     );
 }
 
@@ -1022,23 +1028,23 @@ fn throttle_counts_the_traffic_after_the_election() {
     assert_eq!(objections_to_change(&throttled(3, false), None), []);
     assert_eq!(
         objections_to_change(&throttled(2, false), None),
-        cannot_copy(2, CopyObstacle::Throttle)
+        cannot_fetch(2, ElectionObstacle::Throttle)
     );
 }
 
 #[test]
 fn override_covers_only_its_cause() {
     let mut cluster = throttled(3, true);
-    let despite = Some(CopyObstacle::Throttle);
+    let despite = Some(ElectionObstacle::Throttle);
     assert_eq!(objections_to_change(&cluster, despite), []);
 
     cluster
         .0
-        .not_copying
-        .insert(BrokerId(2), [CopyObstacle::LeftIsrs].into());
+        .not_fetching
+        .insert(BrokerId(2), [ElectionObstacle::LeftIsrs].into());
     assert_eq!(
         objections_to_change(&cluster, despite),
-        cannot_copy(2, CopyObstacle::LeftIsrs)
+        cannot_fetch(2, ElectionObstacle::LeftIsrs)
     );
 }
 
@@ -1057,7 +1063,7 @@ fn leader_that_alone_waits_for_a_follower_may_be_replaced() {
         .insert(BrokerId(3), (0..2).map(partition).collect());
     assert_eq!(
         objections_to_change(&cluster, None),
-        cannot_copy(3, CopyObstacle::Stalled)
+        cannot_fetch(3, ElectionObstacle::Stalled)
     );
 }
 

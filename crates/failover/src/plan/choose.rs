@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lag::AwaitedBrokers;
-use crate::copy_check::CopyCheck;
+use crate::fetch_check::FetchCheck;
 use crate::policy::Policy;
 use crate::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
 use crate::timing::FENCED_WITHIN;
 use crate::votes::{count_votes, gray_failure, is_lagging};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::plan::{
     Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndOffsetsAge, RecordsAtRisk,
 };
+use tanist_model::failover::replication::ElectionObstacle;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{BrokerState, Partition, Topic};
 use tanist_model::kafka::per_replica::SortedLookup;
@@ -135,7 +135,7 @@ fn choose<'a>(
         .copied()
         .filter(|broker| has_crashed(*broker, snapshot, policy))
         .collect();
-    let copy_check = CopyCheck::new(snapshot, failed);
+    let fetch_check = FetchCheck::new(snapshot, failed);
 
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
@@ -172,7 +172,7 @@ fn choose<'a>(
         let mut candidates = scored.candidates;
         let kafka_choice = scorer.kafka_choice(partition);
         let mut leader = best_candidate(&candidates);
-        let obstacles = copy_check.obstacles(id, partition, leader);
+        let obstacles = fetch_check.obstacles(id, partition, leader);
         let keeps_returning = snapshot
             .outage(broker)
             .is_some_and(|outage| outage.moved_away_twice.contains(id));
@@ -181,10 +181,10 @@ fn choose<'a>(
         let is_throttled = !crashed.contains(&broker)
             && obstacles
                 .iter()
-                .any(|(_, cause)| *cause == CopyObstacle::Throttle);
-        let is_stalled = obstacles
-            .iter()
-            .any(|(follower, cause)| *cause == CopyObstacle::Stalled && stalled.contains(follower));
+                .any(|(_, cause)| *cause == ElectionObstacle::Throttle);
+        let is_stalled = obstacles.iter().any(|(follower, cause)| {
+            *cause == ElectionObstacle::Stalled && stalled.contains(follower)
+        });
         let why_not = if keeps_returning {
             Some(Ineligible::KeepsReturning)
         } else if left_during_pause.contains(id) {

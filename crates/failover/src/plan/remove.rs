@@ -10,17 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
-use crate::copy_check::CopyCheck;
+use crate::fetch_check::FetchCheck;
 use crate::policy::Policy;
-use crate::timing::{COPIED_WITHIN, REPLICA_LAG_TIME_MAX};
+use crate::timing::{REPLICA_LAG_TIME_MAX, REPLICATED_WITHIN};
 use crate::votes::{catch_up, caught_up_since_failure, count_votes, is_lagging};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::decision::NoPlan;
 use tanist_model::failover::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::replication::{ElectionObstacle, StuckRemedy};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{BrokerState, PartitionSet, PartitionWithTopic};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
@@ -84,7 +84,7 @@ pub(super) fn removals<'a>(
         .collect();
 
     let slow_reloads = slow_reloads(failed, finding, snapshot, policy);
-    let copy_check = CopyCheck::new(snapshot, failed);
+    let fetch_check = FetchCheck::new(snapshot, failed);
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
     for row @ (id, partition, _) in snapshot.metadata.partitions_with_topics() {
@@ -111,18 +111,18 @@ pub(super) fn removals<'a>(
             .filter(|leader| *leader != broker);
 
         // The request begins a new leader epoch, also if the leader stays.
-        let obstacles: BTreeSet<CopyObstacle> = copy_check
+        let obstacles: BTreeSet<ElectionObstacle> = fetch_check
             .obstacles(id, partition, leader)
             .into_iter()
             .filter(|(member, _)| *member != broker)
             .map(|(_, cause)| cause)
             .collect();
-        let is_throttled = obstacles.contains(&CopyObstacle::Throttle);
+        let is_throttled = obstacles.contains(&ElectionObstacle::Throttle);
 
-        // Under a new leader, a stalled follower may copy again. Under the same one, it would only
+        // Under a new leader, a stalled follower may fetch again. Under the same one, it would only
         // stay in the ISR for longer: a new leader epoch restarts `replica.lag.time.max.ms`.
         let waits_for_another =
-            leader == partition.leader && obstacles.contains(&CopyObstacle::Stalled);
+            leader == partition.leader && obstacles.contains(&ElectionObstacle::Stalled);
 
         // The first list of the request would name a broker that is about to leave the ISR (see
         // `objection_to`).
@@ -139,7 +139,7 @@ pub(super) fn removals<'a>(
 
         // If the last member died next, the partition would stay offline although this broker has
         // woken up and has all records. Kafka alone keeps it in the ISR through a short pause.
-        let gives_up_other_copy = partition.isr.len() == 2 && only_silent.contains(&broker);
+        let gives_up_other_replica = partition.isr.len() == 2 && only_silent.contains(&broker);
 
         let reloads_slowly = slow_reloads.contains(id);
 
@@ -151,7 +151,7 @@ pub(super) fn removals<'a>(
             Some(NoFastFailover::OtherReplicaFailed)
         } else {
             objection_to(broker, row, snapshot)
-                .or(gives_up_other_copy.then_some(NoFastFailover::OnlyOtherCopy))
+                .or(gives_up_other_replica.then_some(NoFastFailover::OnlyOtherReplica))
                 .or(is_throttled.then_some(NoFastFailover::ThrottleExhausted))
                 .or(delays_return.then_some(NoFastFailover::ThrottledReturn))
                 .or(reloads_slowly.then_some(NoFastFailover::CoordinatorWouldReload))
@@ -208,7 +208,7 @@ fn slow_reloads(
     let kafka_needs = if count_votes(finding.broker, snapshot, policy).confirmed_unreachable() {
         DEFAULT_SESSION_TIMEOUT
             .saturating_sub(finding.unreachable_for)
-            .max(COPIED_WITHIN)
+            .max(REPLICATED_WITHIN)
     } else {
         REPLICA_LAG_TIME_MAX
     };
@@ -224,7 +224,7 @@ fn slow_reloads(
     slow
 }
 
-/// A follower that is only unreachable, or only lags in the metadata log, may still copy.
+/// A follower that is only unreachable, or only lags in the metadata log, may still fetch.
 fn is_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let progress = catch_up(broker, snapshot, policy);
     count_votes(broker, snapshot, policy).confirmed_unreachable()
@@ -386,7 +386,7 @@ fn objection_to_all(
 /// 12). If a broker of the first list has left the ISR by then, Kafka begins to remove every
 /// replica that this list lacks. So the list must lack only the failed broker, and
 /// `min.insync.replicas` replicas must remain without it (invariant 8). If the cancel behind the
-/// request fails too, the partition then loses one copy, but no acknowledged record. Decision 4
+/// request fails too, the partition then loses one replica, but no acknowledged record. Decision 4
 /// accepts this risk.
 fn objection_to(
     broker: BrokerId,

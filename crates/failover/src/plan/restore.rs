@@ -247,7 +247,7 @@ fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
 /// Returns why the replicas of a partition are not ready for `leader`, its original one.
 ///
 /// A failback does not wait for all replicas: one in another region, or on a broker that is gone,
-/// may never be in sync. It needs enough for writes, and a follower whose copying proves the leader.
+/// may never be in sync. It needs enough for writes, and a follower whose fetches prove the leader.
 fn partition_obstacle(
     id: &PartitionId,
     partition: &Partition,

@@ -12,7 +12,7 @@ use super::connection::{Decoded, Decoder, read_response};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, copies, groups, leader_epochs, log_dirs, login, metadata,
+    Api, Operation, acls, admin, cluster, fetch, groups, leader_epochs, log_dirs, login, metadata,
     offsets, quorum, reassignments, topics, versions,
 };
 
@@ -50,8 +50,8 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeCluster => decode_to_text(api, version, bytes, cluster::decode),
         Api::DescribeQuorum => decode_to_text(api, version, bytes, quorum::decode),
         Api::ListOffsets => decode_to_text(api, version, bytes, offsets::decode),
-        Api::Fetch => decode_to_text(api, version, bytes, copies::decode_epoch_ends),
-        Api::DescribeProducers => decode_to_text(api, version, bytes, copies::decode_transactions),
+        Api::Fetch => decode_to_text(api, version, bytes, fetch::decode_epoch_ends),
+        Api::DescribeProducers => decode_to_text(api, version, bytes, fetch::decode_transactions),
         Api::DescribeLogDirs => decode_to_text(api, version, bytes, log_dirs::decode),
         Api::ListPartitionReassignments => {
             decode_to_text(api, version, bytes, reassignments::decode_reassignments)

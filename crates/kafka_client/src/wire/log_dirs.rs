@@ -29,12 +29,12 @@ pub struct LogDir {
     pub replicas: Vec<HostedReplica>,
 }
 
-/// The copy of a partition in one log directory.
+/// The replica of a partition in one log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostedReplica {
     pub partition: TopicPartition,
     pub size_bytes: i64,
-    /// Whether this copy is being moved here from another directory.
+    /// Whether this replica is being moved here from another directory.
     pub future: bool,
 }
 

@@ -39,7 +39,7 @@ impl<N: Network> Client<N> {
     pub(super) async fn watch_log_end_offsets(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_metadata().await;
         let mut unreadable_before = 0;
-        let mut copies = Arc::default();
+        let mut surviving_replicas = Arc::default();
         let mut round: usize = 0;
         let mut last_ends = LastLogEndOffsets::new();
         loop {
@@ -74,7 +74,9 @@ impl<N: Network> Client<N> {
             }
 
             if let Some(leaderless) = leaderless {
-                copies = self.read_copies(broker, began, leaderless, &copies).await;
+                surviving_replicas = self
+                    .read_surviving_replicas(broker, began, leaderless, &surviving_replicas)
+                    .await;
             }
 
             self.wait_for_next(began, self.intervals.offsets).await;
@@ -143,7 +145,7 @@ impl<N: Network> Client<N> {
 
             let high_watermark = reading.high_watermarks.get(id);
             if before.is_some_and(|before| before.offset != end.offset)
-                || high_watermark.is_some_and(|copied| *copied != end.offset)
+                || high_watermark.is_some_and(|replicated| *replicated != end.offset)
                 || reading.withheld.contains(id)
             {
                 schedule.note_traffic(*id, reading.sent_at);

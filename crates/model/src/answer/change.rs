@@ -13,8 +13,8 @@ use crate::basics::input::Reason;
 use crate::change::effect::ChangeEffect;
 use crate::change::plan::ChangePlan;
 use crate::change::request::ChangeRequest;
-use crate::failover::copying::BlockingFollowers;
 use crate::failover::decision::Inaction;
+use crate::failover::replication::BlockingFollowers;
 use crate::failover::review::Review;
 use crate::kafka::metadata::Topic;
 
@@ -34,13 +34,16 @@ pub struct ChangeSummary {
     pub status: ChangeStatus,
     pub approvals: BTreeSet<Person>,
     pub approvals_needed: u8,
-    /// An estimate from the sizes of the partitions and the limit for copies, if there is one.
+    /// An estimate from the sizes of the partitions and the reassignment throttle, if there is one.
     pub seconds_left: Option<u64>,
-    /// How many partitions still have to be copied, and how many there are in all steps.
-    pub copying: Option<(u32, u32)>,
-    /// Why Tanist cannot do now what the status says, such as stop the copies of a paused change.
+    /// How many partitions still have to be reassigned, and how many there are in all steps.
+    #[serde(rename = "copying")]
+    pub reassigning: Option<(u32, u32)>,
+    /// Why Tanist cannot do now what the status says, such as stop the reassignments of a paused
+    /// change.
     pub waits: Option<ChangeWait>,
-    /// The limit for copies, if Tanist has lowered it because other replicas had fallen behind.
+    /// The reassignment throttle, if Tanist has lowered it because other replicas had fallen
+    /// behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
     /// Whether an AI assistant has suggested it in the name of this person.

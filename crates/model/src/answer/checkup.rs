@@ -134,9 +134,11 @@ pub enum Ability {
     AddPartitions,
     ChangeTopicSettings,
     CreateTopics,
-    ThrottleCopies,
+    #[serde(rename = "throttle_copies")]
+    ThrottleReassignments,
     /// Read the leader epochs and open transactions of a partition that has no leader.
-    CompareCopies,
+    #[serde(rename = "compare_copies")]
+    CompareReplicas,
 }
 
 /// Whether Kafka would carry out a request.
@@ -189,8 +191,8 @@ impl Ability {
         Self::AddPartitions,
         Self::ChangeTopicSettings,
         Self::CreateTopics,
-        Self::ThrottleCopies,
-        Self::CompareCopies,
+        Self::ThrottleReassignments,
+        Self::CompareReplicas,
     ];
 
     /// Returns the operation and the resource of the ACL that it needs.
@@ -205,8 +207,8 @@ impl Ability {
             Self::AddPartitions => ("Alter", "all topics"),
             Self::ChangeTopicSettings => ("AlterConfigs", "all topics"),
             Self::CreateTopics => ("Create", "the cluster"),
-            Self::ThrottleCopies => ("AlterConfigs", "the cluster"),
-            Self::CompareCopies => ("Read", "all topics"),
+            Self::ThrottleReassignments => ("AlterConfigs", "the cluster"),
+            Self::CompareReplicas => ("Read", "all topics"),
         }
     }
 
@@ -217,8 +219,8 @@ impl Ability {
             Self::AddPartitions
                 | Self::ChangeTopicSettings
                 | Self::CreateTopics
-                | Self::ThrottleCopies
-                | Self::CompareCopies
+                | Self::ThrottleReassignments
+                | Self::CompareReplicas
         )
     }
 

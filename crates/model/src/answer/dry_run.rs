@@ -11,12 +11,12 @@ use super::impact::TopicCounts;
 use super::risk::FailureForecast;
 use crate::basics::ids::{BrokerId, IncidentId, NodeId, Rack, RecordIndex, TopicId};
 use crate::basics::time::{Millis, OptionalMillis};
-use crate::failover::copying::TightThrottle;
 use crate::failover::decision::Inaction;
 use crate::failover::fast_failover::LeftInIsr;
 use crate::failover::finding_kind::FindingKind;
 use crate::failover::outlook::{BrokerFailure, Outage, Outlook};
 use crate::failover::plan::{Plan, PlanDigest};
+use crate::failover::replication::TightThrottle;
 use crate::failover::review::Review;
 use crate::failover::ruling::GuardRuling;
 use crate::kafka::hidden::HiddenPartitions;
@@ -80,7 +80,7 @@ pub struct ForecastBasis {
     /// worse.
     pub stopped: TopicCounts,
     pub unknown: BTreeSet<UnknownFact>,
-    /// The throttle that would keep followers from copying from new leaders. The times of the
+    /// The throttle that would keep followers from fetching from new leaders. The times of the
     /// forecast do not include the wait for these followers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle: Option<TightThrottle>,

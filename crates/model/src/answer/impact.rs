@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::BrokerId;
-use crate::failover::copying::TightThrottle;
+use crate::failover::replication::TightThrottle;
 
 /// Partitions that do not serve their clients now, for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -30,7 +30,7 @@ pub struct Impact {
     pub trouble: BrokerTrouble,
     /// Followers that run but are not in sync. Empty if the leaders are the reason.
     pub followers: BTreeSet<BrokerId>,
-    /// The leaders of the partitions. Empty if the followers do not copy from any leader.
+    /// The leaders of the partitions. Empty if the followers do not fetch from any leader.
     pub leaders: BTreeSet<BrokerId>,
     /// The throttle that keeps the missing replicas from catching up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -69,7 +69,8 @@ impl Availability {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionsAtRisk {
     /// Partitions with several replicas that need all of those that are in sync.
-    pub no_copy_to_spare: u32,
+    #[serde(rename = "no_copy_to_spare")]
+    pub no_replica_to_spare: u32,
     /// Partitions whose records are lost if one disk fails.
     pub one_replica: u32,
 }

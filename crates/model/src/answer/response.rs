@@ -23,9 +23,9 @@ use super::verification::{AuditVerification, MissingRecords};
 use crate::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, Person, RecordIndex, Term};
 use crate::basics::input::{DigestPrefix, TopicName};
 use crate::change::refusal::ChangeRefusal;
-use crate::failover::copying::BlockingFollowers;
 use crate::failover::maintenance::Maintenances;
 use crate::failover::plan::PlanDigest;
+use crate::failover::replication::BlockingFollowers;
 use crate::operator::action::PlacedAction;
 use crate::operator::chat::{Interpretation, ModelTurn};
 use crate::operator::query::FailureTarget;
@@ -98,9 +98,10 @@ pub enum OperatorResponse {
         record: Option<RecordIndex>,
         /// The plan that the request affected or created, if any.
         plan: Option<PlanDigest>,
-        /// The change for which Kafka continues to copy data although Tanist is now paused.
+        /// The change for which Kafka continues to move data although Tanist is now paused.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        copying: Option<ChangeId>,
+        #[serde(rename = "copying")]
+        reassigning: Option<ChangeId>,
     },
     /// The approval counts, but `missing` more people must approve the plan.
     MoreApprovalsNeeded {

@@ -10,8 +10,8 @@ use super::impact::{Impact, TopicCounts};
 use super::replication::Lag;
 use crate::basics::ids::{BrokerId, ChangeId, ControllerId, IncidentId};
 use crate::basics::time::OptionalMillis;
-use crate::failover::copying::TightThrottle;
 use crate::failover::plan::PlanDigest;
+use crate::failover::replication::TightThrottle;
 use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::metadata::NamedPartitions;
 
@@ -64,7 +64,7 @@ pub enum RestartObjection {
     UnderMinIsr { partitions: NamedPartitions },
     /// These partitions need all their replicas, so every restart interrupts them.
     NoSpareReplica { partitions: NamedPartitions },
-    /// Followers would not copy from the new leaders, or the broker would not catch up.
+    /// Followers would not fetch from the new leaders, or the broker would not catch up.
     Throttle(TightThrottle),
     /// Another broker is down or still catches up with partitions of this one.
     NotInSync {
@@ -81,9 +81,10 @@ pub enum RestartObjection {
     },
     /// Tanist is changing the cluster.
     PlanRunning { plan: PlanDigest },
-    /// Kafka copies replicas for a change. If a broker stops, copying can begin again from the
-    /// start.
-    Copying {
+    /// Kafka moves replicas for a change. If a broker stops, the reassignment can begin again from
+    /// the start.
+    #[serde(rename = "copying")]
+    Reassigning {
         change: ChangeId,
         seconds_left: Option<u64>,
     },

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::impact::{Impact, TopicCounts};
 use crate::basics::ids::{BrokerId, ControllerId, Rack};
 use crate::basics::time::Millis;
-use crate::failover::copying::TightThrottle;
 use crate::failover::observation::{ProbeError, ProbeKind};
+use crate::failover::replication::TightThrottle;
 use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::metadata::OFFSETS_TOPIC;
 use crate::operator::query::FailureTarget;
@@ -67,7 +67,8 @@ pub enum Risk {
         topics: TopicCounts,
         out_of_sync: BTreeSet<BrokerId>,
     },
-    /// Followers would not copy from a new leader, so any election can stop writes with `acks=all`.
+    /// Followers would not fetch from a new leader, so any election can stop writes with
+    /// `acks=all`.
     TightThrottle(TightThrottle),
     VolumeFull {
         broker: BrokerId,

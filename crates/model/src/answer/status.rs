@@ -276,7 +276,7 @@ pub enum FailbackDelay {
     /// The broker has paused several times in the last minutes. The time does not count until that
     /// is over.
     KeepsPausing,
-    /// The broker responds slowly or copies late, while most others do not.
+    /// The broker responds slowly or replicates late, while most others do not.
     Slow,
     /// The broker is suspected. It first gets one partition as a trial.
     NeedsTrial,

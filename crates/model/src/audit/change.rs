@@ -12,9 +12,9 @@ use crate::basics::time::LogTime;
 use crate::change::effect::{ChangeEffect, Measurement};
 use crate::change::plan::{ChangePlan, ChangeStep, SettingChange};
 use crate::change::refusal::ChangeRefusal;
-use crate::failover::copying::{BlockingFollowers, CopyObstacle};
 use crate::failover::decision::Inaction;
 use crate::failover::outcome::StepRefusal;
+use crate::failover::replication::{BlockingFollowers, ElectionObstacle};
 use crate::failover::review::{HoldReason, Review};
 use crate::kafka::metadata::PartitionSet;
 
@@ -42,9 +42,9 @@ pub struct Change {
     /// The texts of the house rules against which people have approved it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub waived_rules: BTreeSet<String>,
-    /// The causes despite which a person lets it move leaders, although followers cannot copy.
+    /// The causes despite which a person lets it move leaders, although followers cannot fetch.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub accepted_obstacles: BTreeSet<CopyObstacle>,
+    pub accepted_obstacles: BTreeSet<ElectionObstacle>,
     /// How many records its elections have deleted at least.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub deleted_records: u64,
@@ -79,7 +79,7 @@ pub struct Change {
     /// Measured some minutes later.
     pub effect: Option<ChangeEffect>,
     pub measured_at: Option<LogTime>,
-    /// The limit for copies, if Tanist has lowered it.
+    /// The reassignment throttle, if Tanist has lowered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
     /// The throttles of somebody else that this change has replaced, as changes that restore them.
@@ -113,7 +113,7 @@ pub enum ChangeStatus {
         doubt: Option<HoldReason>,
     },
     Running,
-    /// Copying has stopped. It begins again when somebody resumes the change.
+    /// The reassignment has stopped. It begins again when somebody resumes the change.
     Paused {
         by: Person,
         reason: String,
@@ -141,7 +141,7 @@ pub enum ChangeStatus {
 }
 
 impl ChangeStatus {
-    /// Returns whether a recovery has stopped because another replica than the best copy leads.
+    /// Returns whether a recovery has stopped because another replica than the best one leads.
     pub fn has_elected_other_replica(&self) -> bool {
         matches!(
             self,
@@ -346,7 +346,7 @@ impl Change {
         Some(step)
     }
 
-    /// Estimates how long Kafka still copies data, if `left` of `all` partitions are not copied
+    /// Estimates how long Kafka still moves data, if `left` of `all` partitions are not reassigned
     /// yet.
     pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
         let preview = &self.plan.preview;

@@ -257,10 +257,10 @@ impl CostMeter {
         if self.silence.is_none() {
             self.silence = Some(silence_before(decision));
             let load = decision.snapshot.loads.get(&finding.broker);
-            let still_copies = finding.kind == FindingKind::ClientListenerUnreachable;
+            let still_fetches = finding.kind == FindingKind::ClientListenerUnreachable;
             self.may_have_hurt_unseen = decision.snapshot.may_lead_unseen(finding.broker)
                 || load.is_some_and(|load| {
-                    load.replicas > 0 && (load.shared_isrs == 0 || !still_copies)
+                    load.replicas > 0 && (load.shared_isrs == 0 || !still_fetches)
                 });
 
             let mut partitions = decision.snapshot.metadata.partitions_with_topics();

@@ -23,7 +23,7 @@ pub enum Risk {
     None,
     /// Can be undone in seconds.
     Reversible,
-    /// Copies data or needs a restart.
+    /// Moves data or needs a restart.
     Costly,
     /// Can lose records that were acknowledged with acks=all.
     DataLoss,

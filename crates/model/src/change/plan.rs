@@ -45,7 +45,7 @@ impl ChangePlan {
     }
 
     /// Returns the room that the plan takes in the replicated state, as a number of moved
-    /// partitions. With its copies, a recovered partition is four times as large.
+    /// partitions. With its surviving replicas, a recovered partition is four times as large.
     pub fn stored_size(&self) -> usize {
         self.partition_count() + 4 * self.recoveries().count()
     }
@@ -55,7 +55,7 @@ impl ChangePlan {
         self.steps.iter().flat_map(ChangeStep::recoveries)
     }
 
-    /// Returns the new replicas of all partitions whose data the plan may copy.
+    /// Returns the new replicas of all partitions whose data the plan may move.
     pub fn replica_changes(&self) -> impl Iterator<Item = &ReplicaChange> {
         let steps = self.steps.iter().filter_map(|step| match step {
             ChangeStep::Reassign { partitions } => Some(partitions),
@@ -123,19 +123,19 @@ impl ChangePlan {
     }
 }
 
-/// One step of a change. Kafka responds to it within a second, and then copies data if it has to.
+/// One step of a change. Kafka responds to it within a second, and then moves data if it has to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeStep {
     /// Gives partitions other replicas (`AlterPartitionReassignments`). The step ends when all new
     /// replicas are in sync.
     Reassign { partitions: Vec<ReplicaChange> },
-    /// Stops copying (`AlterPartitionReassignments`). The partitions keep the replicas that they
-    /// had before.
+    /// Cancels reassignments (`AlterPartitionReassignments`). The partitions keep the replicas that
+    /// they had before.
     CancelReassignments { partitions: PartitionSet },
-    /// Reorders replicas, so that the first one leads, and elects it. Copies no data.
+    /// Reorders replicas, so that the first one leads, and elects it. Moves no data.
     MoveLeaders { partitions: Vec<ReplicaChange> },
-    /// Puts the best copies of partitions without a leader first (`AlterPartitionReassignments`),
+    /// Puts the best replicas of partitions without a leader first (`AlterPartitionReassignments`),
     /// reads that order back, and elects them (`ElectLeaders`, unclean).
     Recover { partitions: Vec<PartitionRecovery> },
     /// Changes settings of topics and brokers (`IncrementalAlterConfigs`).
@@ -227,13 +227,13 @@ impl ReplicaChange {
     }
 
     /// Returns whether a broker gets a replica that it did not have.
-    pub fn copies_data(&self) -> bool {
+    pub fn adds_replicas(&self) -> bool {
         self.added().next().is_some()
     }
 
     /// Returns `false` if only the order of the replicas changes.
     pub fn moves_replicas(&self) -> bool {
-        self.copies_data() || self.removed().next().is_some()
+        self.adds_replicas() || self.removed().next().is_some()
     }
 
     /// Returns the brokers that get a new replica.
@@ -295,11 +295,11 @@ impl ChangeStep {
 /// What people need to know before they approve.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ChangePreview {
-    /// Bytes to copy between brokers. `None` if the sizes of some replicas are unknown.
+    /// Bytes to move between brokers. `None` if the sizes of some replicas are unknown.
     pub bytes: Option<u64>,
-    /// The limit for the traffic of each broker while data is copied.
+    /// The limit for the traffic of each broker while data is moved.
     pub throttle_bytes_per_s: Option<u64>,
-    /// How long copying takes at this limit.
+    /// How long the reassignment takes at this limit.
     pub seconds: Option<u64>,
     /// The fullest disk of the cluster after the change.
     pub fullest_disk: Option<DiskForecast>,
@@ -359,7 +359,8 @@ pub enum ChangeWarning {
     /// It is not known whether the Kafka Streams applications that own these topics read the topic.
     MayStopStreams { internal_topics: BTreeSet<String> },
     /// Partitions stop accepting acks=all writes as soon as one replica fails.
-    NoCopyToSpare { replicas: u16, min_isr: u16 },
+    #[serde(rename = "no_copy_to_spare")]
+    NoReplicaToSpare { replicas: u16, min_isr: u16 },
     /// The cluster has too few brokers for the replicas that the profile asks for.
     FewerReplicas { wanted: u16, replicas: u16 },
     /// Several replicas of a partition are in the same rack.
@@ -385,14 +386,16 @@ pub enum ChangeWarning {
     /// Producers that send larger batches of records get errors.
     RefusesLargeBatches,
     /// Kafka acknowledges a write when fewer replicas have it.
-    FewerCopies,
+    #[serde(rename = "fewer_copies")]
+    FewerAcks,
     /// Kafka writes many small files, and brokers can run out of file descriptors.
     ManyFiles,
     /// Producers that send records with older or later timestamps get errors.
     RefusesTimestamps,
-    /// Kafka forgets which copies of these partitions without a leader are complete. They are on
+    /// Kafka forgets which replicas of these partitions without a leader are complete. They are on
     /// these brokers.
-    ForgetsCompleteCopies {
+    #[serde(rename = "forgets_complete_copies")]
+    ForgetsCompleteReplicas {
         partitions: NamedPartitions,
         brokers: BTreeSet<BrokerId>,
     },
@@ -420,7 +423,7 @@ impl ChangeWarning {
     /// can fail or records can be lost before that.
     pub fn needs_approval(&self) -> bool {
         match self {
-            Self::NoCopyToSpare { .. }
+            Self::NoReplicaToSpare { .. }
             | Self::DeletesRecords
             | Self::DeletesRemoteRecords
             | Self::StopsStreams { .. }
@@ -430,8 +433,8 @@ impl ChangeWarning {
             | Self::RefusesLargeBatches
             | Self::ManyFiles
             | Self::RefusesTimestamps
-            | Self::ForgetsCompleteCopies { .. }
-            | Self::FewerCopies => true,
+            | Self::ForgetsCompleteReplicas { .. }
+            | Self::FewerAcks => true,
             Self::KeysMoveToOtherPartitions
             | Self::ConsumersMissRecords
             | Self::OwnedByApplication { .. }
@@ -471,12 +474,13 @@ pub struct ChangedSince {
 pub enum ChangeStage {
     /// The step with this index.
     Step(u16),
-    /// Changes the limit for copies, because other replicas have fallen behind or caught up.
+    /// Changes the reassignment throttle, because other replicas have fallen behind or caught up.
     Throttle {
         bytes_per_s: u64,
     },
-    /// Stops copying, because the change is paused or a broker has failed. Then restores the order
-    /// of the replicas.
-    StopCopying,
+    /// Cancels the reassignments, because the change is paused or a broker has failed. Then
+    /// restores the order of the replicas.
+    #[serde(rename = "stop_copying")]
+    StopReassigning,
     Cleanup,
 }

@@ -1,5 +1,5 @@
-//! The recovery of partitions whose last in-sync replica is gone: the surviving copies, the one to
-//! elect, and what its election loses.
+//! The recovery of partitions whose last in-sync replica is gone: the surviving replicas, the one
+//! to elect, and what its election loses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub enum RecoveryScope {
 
 /// The log of one replica of a partition without a leader, as its broker has described it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SurvivingCopy {
+pub struct SurvivingReplica {
     pub broker: BrokerId,
     /// The newest leader epoch in the log (KIP-101). `None` if the log has none, because it is
     /// empty.
@@ -43,21 +43,21 @@ pub struct SurvivingCopy {
     pub open_transactions: Option<Vec<Offset>>,
 }
 
-impl SurvivingCopy {
-    /// Returns how good the copy is. Higher is better.
+impl SurvivingReplica {
+    /// Returns how good the replica is. Higher is better.
     ///
     /// The epoch counts first. A former leader can have a long log of records that no follower has
-    /// copied, and lack those that its successor has acknowledged.
+    /// replicated, and lack those that its successor has acknowledged.
     pub fn rank(&self) -> (Option<LeaderEpoch>, Offset) {
         (self.last_epoch, self.log_end_offset)
     }
 }
 
-/// What the election of a copy loses of the records that were acknowledged with acks=all.
+/// What the election of a replica loses of the records that were acknowledged with acks=all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Loss {
-    /// Holds unless the copy's machine has lost power, and with it the last seconds of the log.
+    /// Holds unless the replica's machine has lost power, and with it the last seconds of the log.
     Nothing,
     /// Counts offsets, so the marker at the end of a transaction counts as a record.
     AtLeast(u64),
@@ -104,10 +104,11 @@ impl RecoveryLoss {
     }
 }
 
-/// A copy that Kafka could elect.
+/// A replica that Kafka could elect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ElectableCopy {
-    pub copy: SurvivingCopy,
+pub struct ElectableReplica {
+    #[serde(rename = "copy")]
+    pub replica: SurvivingReplica,
     pub loss: Loss,
 }
 
@@ -116,7 +117,7 @@ pub struct ElectableCopy {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum MissingCopy {
+pub enum MissingReplica {
     /// Kafka lists the broker as active, but it does not respond, or its log directory has failed.
     #[serde(rename = "no_answer")]
     NoResponse,
@@ -132,18 +133,18 @@ pub enum MissingCopy {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionRecovery {
     pub partition: PartitionId,
-    /// The epoch without a leader, in which the copies were read. No log grows during it.
+    /// The epoch without a leader, in which the replicas were read. No log grows during it.
     pub leader_epoch: LeaderEpoch,
     /// The replicas before the recovery.
     pub replicas: Vec<BrokerId>,
     /// The last in-sync replicas, for which Kafka waits.
     pub awaited: BTreeSet<BrokerId>,
     /// The new leader.
-    pub best: ElectableCopy,
-    /// The other copies by rank. If the best one fails just before the election, Kafka elects the
+    pub best: ElectableReplica,
+    /// The other replicas by rank. If the best one fails just before the election, Kafka elects the
     /// first of these.
-    pub others: Vec<ElectableCopy>,
-    pub missing: BTreeMap<BrokerId, MissingCopy>,
+    pub others: Vec<ElectableReplica>,
+    pub missing: BTreeMap<BrokerId, MissingReplica>,
 }
 
 /// What has become of a partition since its recovery was planned.
@@ -151,9 +152,9 @@ pub struct PartitionRecovery {
 pub enum RecoveryProgress {
     /// It still has no leader, and the same brokers run.
     AwaitsElection,
-    /// The best copy leads, or the topic was deleted.
+    /// The best replica leads, or the topic was deleted.
     Done,
-    /// A replica leads that is neither the best copy nor one that Kafka has waited for.
+    /// A replica leads that is neither the best replica nor one that Kafka has waited for.
     OtherLeader(BrokerId),
     /// The plan no longer describes it, for example because a broker has returned or failed.
     Changed,
@@ -162,29 +163,29 @@ pub enum RecoveryProgress {
 impl PartitionRecovery {
     /// Returns the broker to elect.
     pub fn new_leader(&self) -> BrokerId {
-        self.best.copy.broker
+        self.best.replica.broker
     }
 
-    /// Returns all copies that have responded, the best one first.
-    pub fn copies(&self) -> impl Iterator<Item = &ElectableCopy> {
+    /// Returns all replicas that have responded, the best one first.
+    pub fn survivors(&self) -> impl Iterator<Item = &ElectableReplica> {
         std::iter::once(&self.best).chain(&self.others)
     }
 
     /// Returns the brokers whose logs are not known for this reason.
-    pub fn missing_because(&self, reason: MissingCopy) -> impl Iterator<Item = BrokerId> {
+    pub fn missing_because(&self, reason: MissingReplica) -> impl Iterator<Item = BrokerId> {
         self.missing
             .iter()
             .filter(move |(_, why)| **why == reason)
             .map(|(broker, _)| *broker)
     }
 
-    /// Returns the list of replicas for the election: the copies by rank, and then the unknown
-    /// ones. Kafka elects the first that runs.
+    /// Returns the list of replicas for the election: the surviving ones by rank, and then the
+    /// unknown ones. Kafka elects the first that runs.
     pub fn new_order(&self) -> Vec<BrokerId> {
-        let mut order: Vec<BrokerId> = self.copies().map(|known| known.copy.broker).collect();
+        let mut order: Vec<BrokerId> = self.survivors().map(|known| known.replica.broker).collect();
         for broker in &self.replicas {
             let why = self.missing.get(broker);
-            if why.is_some_and(|why| *why != MissingCopy::Unregistered) {
+            if why.is_some_and(|why| *why != MissingReplica::Unregistered) {
                 order.push(*broker);
             }
         }
@@ -219,12 +220,12 @@ impl PartitionRecovery {
         }
 
         let has_failed = self
-            .copies()
-            .any(|known| !metadata.is_active(known.copy.broker));
+            .survivors()
+            .any(|known| !metadata.is_active(known.replica.broker));
         let has_returned = self
             .missing
             .iter()
-            .any(|(broker, why)| *why != MissingCopy::NoResponse && metadata.is_active(*broker));
+            .any(|(broker, why)| *why != MissingReplica::NoResponse && metadata.is_active(*broker));
         let is_same_partition = partition.leader_epoch == self.leader_epoch
             && has_same_brokers(&partition.replicas, &self.replicas);
 
@@ -243,15 +244,17 @@ impl PartitionRecovery {
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryObstacle {
     /// No replica responds.
-    NoCopy,
+    #[serde(rename = "no_copy")]
+    NoReplica,
     /// Tanist lacks the right `Read` on the topic, without which Kafka does not tell the epochs.
     EpochsDenied,
-    /// This running broker has not described its copy yet. Tanist asks every 5 s.
+    /// This running broker has not described its replica yet. Tanist asks every 5 s.
     NotReadYet(BrokerId),
-    /// This broker responds and may have the best copy, but Kafka elects no fenced broker.
+    /// This broker responds and may have the best replica, but Kafka elects no fenced broker.
     FencedButRunning(BrokerId),
-    /// A reassignment is still adding the best copy, and Kafka deletes it if that is cancelled.
-    BestCopyIsBeingAdded,
+    /// A reassignment is still adding the best replica, and Kafka deletes it if that is cancelled.
+    #[serde(rename = "best_copy_is_being_added")]
+    BestReplicaIsBeingAdded,
     /// Kafka accepts no new order of replicas that names a cordoned broker (KIP-1066).
     Cordoned,
     /// One plan has no room for more partitions. The next one takes these.

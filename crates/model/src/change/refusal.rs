@@ -168,7 +168,8 @@ pub enum ChangeRefusal {
         partitions: NamedPartitions,
     },
     /// The broker cannot be drained, because these partitions of it have no leader.
-    NoLeaderToCopyFrom {
+    #[serde(rename = "no_leader_to_copy_from")]
+    NoLeaderToFetchFrom {
         broker: BrokerId,
         partitions: NamedPartitions,
         /// The brokers that are down and that Kafka waits for.
@@ -190,8 +191,9 @@ pub enum ChangeRefusal {
     CannotRecover(Unrecovered),
     /// Since the recovery was planned, a broker has returned or failed, or Kafka has elected the
     /// replica for which it had waited. Earlier steps may have recovered other partitions.
-    CopiesChanged,
-    /// These brokers lead instead of the best copies, so more records may be lost than planned.
+    #[serde(rename = "copies_changed")]
+    SurvivingReplicasChanged,
+    /// These brokers lead instead of the best replicas, so more records may be lost than planned.
     OtherReplicaElected {
         partitions: NamedPartitions,
         leaders: BTreeSet<BrokerId>,
@@ -201,7 +203,7 @@ pub enum ChangeRefusal {
     OnlyForAdmins,
     /// Somebody has changed everything since that an undo would restore.
     ChangedSince(ChangedSince),
-    /// The change to undo has not ended. Kafka would copy everything, and then copy it back.
+    /// The change to undo has not ended. Kafka would move everything, and then move it back.
     NotEnded {
         change: ChangeId,
     },

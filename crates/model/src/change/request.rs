@@ -69,7 +69,7 @@ pub enum ChangeRequest {
         display_order = 5
     )]
     Return { broker: BrokerId },
-    /// Moves the leadership away from brokers, and keeps it away. Copies no data.
+    /// Moves the leadership away from brokers, and keeps it away. Moves no data.
     #[command(skip)]
     Demote {
         brokers: BTreeSet<BrokerId>,
@@ -107,7 +107,7 @@ pub enum ChangeRequest {
     /// Restores what a change has replaced.
     #[command(about = "Restore what a change has replaced", display_order = 8)]
     Undo { change: ChangeId },
-    /// Elects the best surviving copy of partitions without a leader. This can lose records, and
+    /// Elects the best surviving replica of partitions without a leader. This can lose records, and
     /// cannot be undone.
     #[command(skip)]
     Recover { scope: RecoveryScope },
@@ -161,7 +161,7 @@ pub enum PartitionCount {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum BalanceGoal {
-    /// Moves only leadership, which copies no data.
+    /// Moves only leadership, and no data.
     Leaders,
     /// Also moves replicas.
     Replicas,

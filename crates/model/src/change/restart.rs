@@ -260,7 +260,7 @@ impl Restart {
     }
 }
 
-/// Whether a restart may interrupt partitions that need all their replicas. They have no copy to
+/// Whether a restart may interrupt partitions that need all their replicas. They have no replica to
 /// spare, so every restart of one of their brokers interrupts them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

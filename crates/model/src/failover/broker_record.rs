@@ -10,11 +10,11 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::copying::BlockingFollowers;
 use super::fast_failover::OpenRequest;
 use super::finding::Finding;
 use super::finding_kind::FindingKind;
 use super::plan::Purpose;
+use super::replication::BlockingFollowers;
 use super::review::HoldReason;
 use super::ruling::Objection;
 use crate::basics::ids::{IncidentId, PartitionId, Person};
@@ -123,7 +123,7 @@ pub struct Repair {
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
-    /// The broker's last trial, if its followers did not copy. The failback then waits until they
+    /// The broker's last trial, if its followers did not fetch. The failback then waits until they
     /// do, or until a person starts it again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_trial: Option<Trial>,
@@ -174,9 +174,10 @@ pub enum Phase {
 pub struct Trial {
     pub partition: PartitionId,
     pub began_at: LogTime,
-    /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
-    /// stay behind.
-    pub needs_copy: bool,
+    /// Whether the trial fails unless followers fetch a new record. Otherwise, it fails only if
+    /// they stay behind.
+    #[serde(rename = "needs_copy")]
+    pub needs_fetch: bool,
 }
 
 /// A failure that may last although nothing shows it.
@@ -195,10 +196,13 @@ pub enum Suspicion {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Proof {
-    /// It leads a partition that gets records, and its followers copy them.
-    FollowersCopied,
-    /// Its trial had no records to copy. For a suspected broker, only a person starts such a trial.
-    NothingToCopy,
+    /// It leads a partition that gets records, and its followers replicate them.
+    #[serde(rename = "followers_copied")]
+    FollowersFetched,
+    /// Its trial had no records to replicate. For a suspected broker, only a person starts such a
+    /// trial.
+    #[serde(rename = "nothing_to_copy")]
+    NothingToFetch,
     PersonAgrees(Person),
 }
 
@@ -209,7 +213,7 @@ pub enum Transition {
     Recovered,
     /// The broker does not lead the partition of its trial, so the trial shows nothing.
     TrialAbandoned,
-    /// The followers have not all copied a new record in time. The broker keeps the partition: it
+    /// The followers have not all fetched a new record in time. The broker keeps the partition: it
     /// may be healthy, and another election would delete the records that only it has. If it is
     /// broken, its writes get stuck, and an ordinary failover follows.
     TrialFailed,
@@ -283,7 +287,7 @@ impl BrokerRecord {
     }
 
     /// Returns whether [`Repair::fault_left_to_person`] is over as soon as the broker has no finding.
-    /// If followers did not copy, it takes a [`Proof`].
+    /// If followers did not fetch, it takes a [`Proof`].
     pub fn awaits_end_of_finding(&self) -> bool {
         let fault = self.repair.fault_left_to_person;
         fault.is_some_and(|fault| !fault.lacks_followers())

@@ -6,11 +6,11 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::copying::BlockingFollowers;
 use super::fast_failover::LeftInIsr;
 use super::finding::Finding;
 use super::finding_kind::FindingKind;
 use super::plan::{Ineligible, Plan, PlanDigest};
+use super::replication::BlockingFollowers;
 use super::review::ReviewOutcome;
 use super::ruling::{GuardRuling, Objection};
 use super::snapshot::Snapshot;
@@ -101,9 +101,9 @@ pub enum Inaction {
     BrokersTooSlow,
     /// The failover begins to wait for the language model (`llm.failover_waits`).
     AwaitsReview,
-    /// Other replicas have fallen behind while a change copies data, which could be the reason.
+    /// Other replicas have fallen behind while a change moves data, which could be the reason.
     ReplicasBehind,
-    /// A change copies data to this broker, which is down.
+    /// A change moves data to this broker, which is down.
     BrokerDown(BrokerId),
 }
 
@@ -158,7 +158,7 @@ impl Inaction {
         };
 
         objections.iter().find_map(|objection| match objection {
-            Objection::CannotCopy(followers) => Some(followers),
+            Objection::WouldStallOrTruncate(followers) => Some(followers),
             _ => None,
         })
     }
@@ -191,7 +191,7 @@ impl Inaction {
                 | NoPlan::LeftInIsr(_)
                 | NoPlan::ReplicaUnregistered(..)
                 | NoPlan::NotProven
-                | NoPlan::NotCopied,
+                | NoPlan::NotReplicated,
             )
             | Self::BrokersTooSlow
             | Self::RetriesExhausted => true,
@@ -233,10 +233,11 @@ pub enum NoPlan {
     LeftInIsr(Vec<LeftInIsr>),
     /// The broker has not been healthy for long enough to lead again.
     NotStableYet,
-    /// The broker responds slowly or copies late, so it does not lead again yet.
+    /// The broker responds slowly or replicates late, so it does not lead again yet.
     Slow,
-    /// When the broker led one partition again, the followers did not copy from it.
-    NotCopied,
+    /// When the broker led one partition again, the followers did not fetch from it.
+    #[serde(rename = "not_copied")]
+    NotReplicated,
     /// The broker is suspected, and no trial can show whether it is repaired.
     NotProven,
     /// These partitions cannot get their original leader back yet. If others wait for another

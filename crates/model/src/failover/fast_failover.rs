@@ -136,7 +136,8 @@ pub enum NoFastFailover {
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
     /// The broker is only silent and may be pausing, and the ISR would shrink to one member.
-    OnlyOtherCopy,
+    #[serde(rename = "only_other_copy")]
+    OnlyOtherReplica,
     /// The broker is only silent and may be pausing, and has too many busier partitions.
     MayOnlyPause,
     MinIsrUnknown,

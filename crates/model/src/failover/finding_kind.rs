@@ -44,9 +44,9 @@ pub enum FindingKind {
     /// The broker responds and reaches the controllers, but stores neither the metadata log nor
     /// records.
     DiskStalled,
-    /// The broker leads and responds, but no follower copies from it.
+    /// The broker leads and responds, but no follower fetches from it.
     FollowersCutOff,
-    /// The broker responds and is in sync according to Kafka, but does not copy from several
+    /// The broker responds and is in sync according to Kafka, but does not fetch from several
     /// leaders.
     SlowFollower,
     /// Writes to partitions of this leader have waited for followers for half of
@@ -93,8 +93,8 @@ impl FindingKind {
             Self::BrokerUnresponsive => format!("{broker} does not respond"),
             Self::ClientListenerUnreachable => format!("clients cannot connect to {broker}"),
             Self::DiskStalled => format!("the disk of {broker} hangs"),
-            Self::FollowersCutOff => format!("other brokers do not copy from {broker}"),
-            Self::SlowFollower => format!("{broker} does not copy from other brokers"),
+            Self::FollowersCutOff => format!("other brokers do not fetch from {broker}"),
+            Self::SlowFollower => format!("{broker} does not fetch from other brokers"),
             Self::WritesStuck => format!("writes to {broker} are stuck"),
             Self::MetadataLagging => format!("{broker} lags in the metadata log"),
             Self::UnregisteredButRunning => {
@@ -124,7 +124,7 @@ impl FindingKind {
         )
     }
 
-    /// Returns `true` if the broker leads partitions that its followers do not copy.
+    /// Returns `true` if the broker leads partitions that its followers do not fetch.
     pub fn lacks_followers(self) -> bool {
         matches!(self, Self::FollowersCutOff | Self::WritesStuck)
     }

@@ -18,7 +18,7 @@ const PARTITION_LIMIT_RECORDS_MIN: u64 = 10;
 pub struct Gap {
     /// The records in the leader's last reading that the follower is not known to have.
     pub records: u64,
-    /// What the follower lacked just after a reading of the leader. It has copied some of these
+    /// What the follower lacked just after a reading of the leader. It has fetched some of these
     /// records since, but a leader that runs has written as many. 0 until that is measured.
     pub lag_records: u64,
     /// See [`partition_limit`].

@@ -14,7 +14,7 @@ use crate::basics::ids::{
 };
 use crate::basics::json::{is_default, schema_as};
 use crate::basics::time::{Millis, OptionalMillis, Timestamp};
-use crate::change::recovery::SurvivingCopy;
+use crate::change::recovery::SurvivingReplica;
 use crate::kafka::login::LoginFailure;
 use crate::kafka::lost_records::{EpochEndsReading, EpochQuery};
 use crate::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignment};
@@ -72,7 +72,7 @@ pub enum Fact {
     /// The response of one broker to [`ProbeRequest::Sample`].
     Sample(OffsetsReading),
     FreshLogEndOffsets(FreshLogEndOffsetsReading),
-    Copies(CopiesReading),
+    SurvivingReplicas(SurvivingReplicasReading),
     /// The broker has passed a request on to the active controller, and has returned the response.
     Forwarded {
         broker: BrokerId,
@@ -129,7 +129,7 @@ impl Fact {
             | Self::Offsets(_)
             | Self::Sample(_)
             | Self::FreshLogEndOffsets(_)
-            | Self::Copies(_)
+            | Self::SurvivingReplicas(_)
             | Self::Forwarded { .. }
             | Self::LogDirs(_)
             | Self::Reassignments { .. }
@@ -380,18 +380,18 @@ pub struct FreshLogEndOffsetsReading {
 
 /// What one broker has told about its replicas of all partitions without a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CopiesReading {
+pub struct SurvivingReplicasReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
     /// With the leader epoch for which each response holds. A partition is missing if the broker
     /// has told its log end offset, but not its epochs.
-    pub copies: Arc<BTreeMap<PartitionId, (LeaderEpoch, CopyResponse)>>,
+    pub replicas: Arc<BTreeMap<PartitionId, (LeaderEpoch, ReplicaResponse)>>,
 }
 
 /// What a broker has told about one of these replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CopyResponse {
-    Described(SurvivingCopy),
+pub enum ReplicaResponse {
+    Described(SurvivingReplica),
     /// Tanist may not read the epochs.
     Denied,
     /// The broker has not told its log end offset.

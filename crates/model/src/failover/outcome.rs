@@ -270,8 +270,9 @@ pub enum StepRefusal {
     NotConfirmed,
     /// The partition no longer has its replica on the failed broker.
     ReplicaLost,
-    /// The new leader works, but its followers do not copy from it.
-    NotCopied,
+    /// The new leader works, but its followers do not fetch from it.
+    #[serde(rename = "not_copied")]
+    NotReplicated,
     /// The user of this node lacks a right that only requested changes need.
     ChangeDenied,
     TopicExists,

@@ -118,8 +118,8 @@ impl BrokerFailure {
         matches!(self, Self::Crash | Self::Hang)
     }
 
-    /// Returns whether the broker no longer copies from other leaders.
-    pub fn stops_copying(self) -> bool {
+    /// Returns whether the broker no longer fetches from other leaders.
+    pub fn stops_fetching(self) -> bool {
         self.stops_process() || self == Self::DiskStalled
     }
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::copying::CopyObstacle;
 use super::fast_failover::LeftInIsr;
 use super::finding_kind::FindingKind;
+use super::replication::ElectionObstacle;
 use crate::basics::ids::{
     Actor, BrokerId, ChangeId, Digest, IncidentId, LeaderEpoch, PartitionId, Person,
 };
@@ -164,7 +164,7 @@ pub enum Origin {
         by: Actor,
         /// See [`Change::accepted_obstacles`](crate::audit::change::Change::accepted_obstacles).
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-        despite: BTreeSet<CopyObstacle>,
+        despite: BTreeSet<ElectionObstacle>,
         /// The sum of `Outcome::excess_records` over the earlier plans of the change.
         #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
         excess_records: u64,
@@ -205,9 +205,9 @@ impl Step {
             }
         }
 
-        // Kafka also elects if the leader loses its replica and nothing has to be copied.
+        // Kafka also elects if the leader loses its replica and nothing has to be replicated.
         if let Action::Change(ChangeStep::Reassign { partitions }) = &self.action {
-            for change in partitions.iter().filter(|change| !change.copies_data()) {
+            for change in partitions.iter().filter(|change| !change.adds_replicas()) {
                 if let Some(known) = metadata.partitions.get(&change.partition)
                     && known
                         .leader

@@ -6,8 +6,8 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::copying::BlockingFollowers;
 use super::plan::Purpose;
+use super::replication::BlockingFollowers;
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Rack};
 use crate::basics::risk::Risk;
 use crate::basics::time::Millis;
@@ -108,7 +108,8 @@ pub enum Objection {
     },
     /// A new leader would wait for members of its ISR, or lacks too many records. A person can
     /// override this objection.
-    CannotCopy(BlockingFollowers),
+    #[serde(rename = "cannot_copy")]
+    WouldStallOrTruncate(BlockingFollowers),
     /// The new order would change the set of replicas, or elect another leader than the plan says.
     NotAPermutation {
         partition: PartitionId,

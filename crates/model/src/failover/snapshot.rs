@@ -11,11 +11,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
-use super::copying::{CopyObstacle, ExhaustedThrottle, StuckRemedy};
 use super::fast_failover::KafkaRelease;
 use super::gap::Gap;
 use super::observation::{LogEndOffset, ProbeError, ProbeKind, ReadScope, Report};
 use super::plan::Purpose;
+use super::replication::{ElectionObstacle, ExhaustedThrottle, StuckRemedy};
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
@@ -109,9 +109,10 @@ pub struct Snapshot {
     /// end their wait.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stuck: Vec<(StuckRemedy, PartitionSet)>,
-    /// Brokers that copy from no leader, with the signs of that in the whole cluster.
+    /// Brokers that fetch from no leader, with the signs of that in the whole cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub not_copying: BTreeMap<BrokerId, BTreeSet<CopyObstacle>>,
+    #[serde(rename = "not_copying")]
+    pub not_fetching: BTreeMap<BrokerId, BTreeSet<ElectionObstacle>>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
     pub missing: BTreeSet<MissingData>,

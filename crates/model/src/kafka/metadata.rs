@@ -139,7 +139,7 @@ impl Partition {
     }
 
     /// Returns the brokers with all acknowledged records.
-    pub fn complete_copies(&self) -> &BTreeSet<BrokerId> {
+    pub fn complete_replicas(&self) -> &BTreeSet<BrokerId> {
         if self.isr.is_empty() {
             &self.elr
         } else {

@@ -1,4 +1,4 @@
-//! Replication throttles (KIP-73). They limit how fast replicas outside the ISR are copied.
+//! Replication throttles (KIP-73). They limit how fast replicas outside the ISR catch up.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,15 +19,15 @@ pub const THROTTLED_REPLICAS: [&str; 2] = [
     "follower.replication.throttled.replicas",
 ];
 
-/// Copies that a throttle delays too much.
+/// Reassignments that a throttle delays too much.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ThrottledCopies {
+pub struct SlowReplication {
     pub partitions: PartitionSet,
     /// The brokers with the limit.
     pub brokers: BTreeSet<BrokerId>,
     /// The lowest limit.
     pub bytes_per_s: u64,
-    /// How long copying takes. `None` if producers write faster than the limit, so that it never
-    /// ends.
+    /// How long the reassignment takes. `None` if producers write faster than the limit, so that it
+    /// never ends.
     pub takes: Option<Duration>,
 }

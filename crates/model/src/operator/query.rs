@@ -138,8 +138,8 @@ pub enum PartitionProblem {
 impl PartitionProblem {
     /// Returns how bad the problems of a partition are. 0 is worst.
     pub fn rank(problems: &[Self]) -> u8 {
-        // A partition at min ISR with all replicas in sync is healthy, but has no copy to spare. So
-        // it comes last.
+        // A partition at min ISR with all replicas in sync is healthy, but has no replica to spare.
+        // So it comes last.
         let by_rank: [&[Self]; 6] = [
             &[Self::Offline],
             &[Self::UnderMinIsr],

@@ -61,7 +61,7 @@ pub const BROKER_SETTINGS: [BrokerSetting; 9] = [
     ),
     threads(
         "num.replica.fetchers",
-        "how many threads copy records from each other broker",
+        "how many threads fetch records from each other broker",
     ),
     threads(
         "num.recovery.threads.per.data.dir",
@@ -89,7 +89,7 @@ pub const BROKER_SETTINGS: [BrokerSetting; 9] = [
             min: 1,
             max: INT_MAX,
         },
-        Danger::LowerMeansFewerCopies,
+        Danger::LowerMeansFewerAcks,
         "how many replicas must have a record before a write with acks=all succeeds, in topics \
          without a value of their own",
     )),

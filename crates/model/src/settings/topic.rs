@@ -41,7 +41,7 @@ pub(super) enum Danger {
     None,
     LowerDeletes,
     LowerRefusesBatches,
-    LowerMeansFewerCopies,
+    LowerMeansFewerAcks,
     AnotherPolicyDeletes,
     TrueAllowsUncleanElections,
     LowerRefusesTimestamps,
@@ -61,7 +61,7 @@ pub enum Harm {
     /// Kafka refuses batches of records that it has accepted before.
     RefusedBatches,
     /// Kafka acknowledges a write when fewer replicas have it.
-    FewerCopies,
+    FewerAcks,
     /// Kafka writes so many files that brokers can run out of file descriptors.
     ManyFiles,
     /// Kafka refuses records with timestamps that it has accepted before.
@@ -156,7 +156,7 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 18] = [
             min: 1,
             max: INT_MAX,
         },
-        Danger::LowerMeansFewerCopies,
+        Danger::LowerMeansFewerAcks,
         "how many replicas must have a record before a write with acks=all succeeds",
     ),
     setting(
@@ -316,7 +316,7 @@ impl KafkaSetting {
             Danger::None => None,
             Danger::LowerDeletes => is_lower.then_some(Harm::Deletion),
             Danger::LowerRefusesBatches => is_lower.then_some(Harm::RefusedBatches),
-            Danger::LowerMeansFewerCopies => is_lower.then_some(Harm::FewerCopies),
+            Danger::LowerMeansFewerAcks => is_lower.then_some(Harm::FewerAcks),
             Danger::LowerRefusesTimestamps => is_lower.then_some(Harm::RefusedTimestamps),
             Danger::CreateTimeRefusesTimestamps => {
                 (to != Some("LogAppendTime")).then_some(Harm::RefusedTimestamps)
@@ -457,7 +457,7 @@ mod tests {
                 "min.insync.replicas",
                 Some("2"),
                 Some("1"),
-                Some(Harm::FewerCopies),
+                Some(Harm::FewerAcks),
             ),
             ("min.insync.replicas", Some("1"), Some("2"), None),
             (

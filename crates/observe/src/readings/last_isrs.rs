@@ -36,7 +36,7 @@ impl LastIsrs {
 
             // Another in-sync replica shows an unclean election, or an ISR that this node missed.
             if let Some(last_isr) = last_isr
-                && partition.complete_copies().is_subset(last_isr)
+                && partition.complete_replicas().is_subset(last_isr)
             {
                 last_isrs.insert(*id, last_isr.clone());
             }

@@ -91,7 +91,7 @@ impl ReplicaLogEndOffset {
 
     /// Returns whether the replica has got records from the present leader of its partition after
     /// this time.
-    pub(crate) fn has_copied_after(&self, time: Timestamp, partition: &Partition) -> bool {
+    pub(crate) fn has_fetched_after(&self, time: Timestamp, partition: &Partition) -> bool {
         self.has_grown_under_leader(partition) && self.has_grown_after(time)
     }
 

@@ -1,7 +1,7 @@
 //! Lists the partitions that a plan at the deadline changes, and remembers the elections of
 //! partitions whose writes wait.
 //!
-//! `copying` says when a partition is stuck, and what can end its wait.
+//! `fetching` says when a partition is stuck, and what can end its wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use super::Readings;
 use tanist_failover::timing::STOPPED_AFTER;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, OffsetsReading};
+use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// If writes still wait after an election, three readings of the new leader show that.
@@ -22,10 +22,10 @@ impl Readings {
     ///
     /// A broker reads no further request of a producer while one waits. So the leader's other
     /// partitions look idle, and would become stuck one after the other, 15 s each. They count too if
-    /// they depend on the same followers, and these have copied nothing of them since.
+    /// they depend on the same followers, and these have fetched nothing of them since.
     pub(crate) fn remedies_by_partition(&self) -> BTreeMap<PartitionId, Vec<StuckRemedy>> {
         let mut all = BTreeMap::new();
-        let mut copied_leaders = BTreeSet::new();
+        let mut serving_leaders = BTreeSet::new();
         let mut stalled_since = BTreeMap::new();
         for (waiting, remedies) in self.stuck_partitions() {
             if !remedies.is_empty() {
@@ -33,8 +33,8 @@ impl Readings {
                     stalled_since.insert((waiting.partition.leader, *follower), waiting.since);
                 }
             }
-            if waiting.others_copy {
-                copied_leaders.insert(waiting.partition.leader);
+            if waiting.others_fetch {
+                serving_leaders.insert(waiting.partition.leader);
             }
             all.insert(waiting.id, remedies);
         }
@@ -61,9 +61,9 @@ impl Readings {
                     .leader
                     .is_some_and(|leader| self.has_stood_still_briefly(leader, id))
             {
-                let others_copy = copied_leaders.contains(&partition.leader);
+                let others_fetch = serving_leaders.contains(&partition.leader);
                 all.entry(*id)
-                    .or_insert_with(|| self.remedies(id, partition, &followers, others_copy));
+                    .or_insert_with(|| self.remedies(id, partition, &followers, others_fetch));
             }
         }
         all
@@ -125,7 +125,7 @@ impl Readings {
     }
 
     /// Returns the brokers that have just taken over partitions whose writes waited, until a reading
-    /// shows that their followers copy.
+    /// shows that their followers fetch.
     pub fn leaders_of_inherited_waits(&self, now: Timestamp) -> BTreeSet<BrokerId> {
         self.elected_while_waiting
             .iter()

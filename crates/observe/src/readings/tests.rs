@@ -5,8 +5,8 @@ use tanist_failover::fixture::{
     PLAIN, log_dirs_reading, metadata_reading, offsets_reading, parse, partition,
 };
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
-use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::observation::LogEndOffset;
+use tanist_model::failover::replication::StuckRemedy;
 
 fn at(ms: u64) -> Timestamp {
     Timestamp(1000 * ms)
@@ -228,7 +228,7 @@ fn newer_metadata_shows_which_moves_have_ended() {
 }
 
 #[test]
-fn writes_wait_for_followers_that_stop_copying() {
+fn writes_wait_for_followers_that_stop_fetching() {
     let mut readings = Readings::default();
     readings.note_metadata(&metadata_reading(PLAIN, at(0)));
     let waits = |readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: u64| {
@@ -293,7 +293,7 @@ fn writes_wait_for_followers_that_stop_copying() {
         [BrokerId(2), BrokerId(3)]
     );
 
-    // Both logs end after the high watermark, but only b2 has stopped copying.
+    // Both logs end after the high watermark, but only b2 has stopped fetching.
     assert_eq!(waits(&mut readings, 50, [402, 401, 402], 400), []);
     assert_eq!(
         waits(&mut readings, 55, [402, 401, 402], 400),
@@ -408,7 +408,7 @@ fn reading_of_p0(broker: i32, ms: u64, offset: u64) -> OffsetsReading {
 }
 
 #[test]
-fn burst_counts_for_each_follower_until_it_is_copied() {
+fn burst_counts_for_each_follower_until_it_is_fetched() {
     let mut logs = vec![[0; 3], [9000, 0, 0], [9000, 0, 0]];
     assert_eq!(gap_of(2, &after_rounds(&logs)).records, 9000);
 
@@ -420,9 +420,9 @@ fn burst_counts_for_each_follower_until_it_is_copied() {
 #[test]
 fn limit_is_the_traffic_from_before_the_gap() {
     for (records_per_s, limit) in [(0, 10), (8000, 8000)] {
-        let copied = 5 * records_per_s;
-        let burst = [copied + 900_000, copied, copied];
-        let readings = after_rounds(&[[0; 3], [copied; 3], burst, burst]);
+        let fetched = 5 * records_per_s;
+        let burst = [fetched + 900_000, fetched, fetched];
+        let readings = after_rounds(&[[0; 3], [fetched; 3], burst, burst]);
         assert_eq!(gap_of(2, &readings).limit_records, limit);
     }
 }

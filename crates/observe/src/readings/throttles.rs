@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::Readings;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::copying::ExhaustedThrottle;
+use tanist_model::failover::replication::ExhaustedThrottle;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
@@ -76,23 +76,24 @@ impl Readings {
             || limits.any(|limit| limit <= peak_bytes_per_s.saturating_mul(NEAR_TRAFFIC_FACTOR))
     }
 
-    /// Returns whether a throttle can be the reason why an in-sync follower does not copy a partition.
+    /// Returns whether a throttle can be the reason why an in-sync follower does not fetch a
+    /// partition.
     ///
-    /// The copies of a reassignment use up any throttle. Kafka averages the rate over 11 s, so their
-    /// effect outlasts even a reassignment that was too short to be listed.
+    /// The fetches of a reassignment use up any throttle. Kafka averages the rate over 11 s, so
+    /// their effect outlasts even a reassignment that was too short to be listed.
     pub(super) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
         if !self.is_named_by_throttle(follower, id) {
             return false;
         }
 
-        let has_copies = self
+        let has_reassignments = self
             .reassigning
             .as_ref()
             .is_some_and(|(_, ongoing)| !ongoing.is_empty());
-        let has_just_copied = self.throttled_copy_at.contains_key(&follower)
+        let has_just_reassigned = self.throttled_reassignment_at.contains_key(&follower)
             && self.follower_throttle(follower).is_some();
 
-        has_copies || has_just_copied || self.may_reach_a_throttle()
+        has_reassignments || has_just_reassigned || self.may_reach_a_throttle()
     }
 
     fn is_named_by_throttle(&self, follower: BrokerId, id: &PartitionId) -> bool {
@@ -101,11 +102,16 @@ impl Readings {
             .is_some_and(|fetches| fetches.partitions.contains(id))
     }
 
-    /// Notes which brokers have copied a new replica of a throttled topic since the metadata `before`.
-    pub(super) fn note_throttled_copies(&mut self, before: &ClusterMetadata, now: Timestamp) {
+    /// Notes which brokers have caught up with a new replica of a throttled topic since the
+    /// metadata `before`.
+    pub(super) fn note_throttled_reassignments(
+        &mut self,
+        before: &ClusterMetadata,
+        now: Timestamp,
+    ) {
         // By then, Kafka drops a follower that is still held back.
         let counts_for = self.replica_lag_time_max();
-        self.throttled_copy_at
+        self.throttled_reassignment_at
             .retain(|_, at| now.since(*at) <= counts_for);
 
         let Some(metadata) = self
@@ -114,22 +120,22 @@ impl Readings {
         else {
             return;
         };
-        let mut copiers = BTreeSet::new();
+        let mut receivers = BTreeSet::new();
         for (id, partition) in self
             .throttled_topics()
             .flat_map(|topic| metadata.partitions_of(*topic))
         {
             if let Some(old) = before.partitions.get(&id) {
                 let joined = partition.isr.difference(&old.isr).copied();
-                copiers.extend(
+                receivers.extend(
                     joined.filter(|broker| old.reassigning || !old.replicas.contains(broker)),
                 );
             }
         }
 
-        if !copiers.is_empty() {
-            self.throttled_copy_at
-                .extend(copiers.into_iter().map(|broker| (broker, now)));
+        if !receivers.is_empty() {
+            self.throttled_reassignment_at
+                .extend(receivers.into_iter().map(|broker| (broker, now)));
             self.throttled_fetches = self.sum_throttled_fetches();
         }
     }

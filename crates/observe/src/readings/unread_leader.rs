@@ -2,7 +2,7 @@
 //! that leader has stopped responding.
 
 use super::Readings;
-use tanist_failover::timing::{COPIED_WITHIN, FENCED_WITHIN};
+use tanist_failover::timing::{FENCED_WITHIN, REPLICATED_WITHIN};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::gap::{Gap, partition_limit};
@@ -14,7 +14,7 @@ impl Readings {
         let Some(metadata) = self.metadata() else {
             return false;
         };
-        let after = responded_at.plus(COPIED_WITHIN);
+        let after = responded_at.plus(REPLICATED_WITHIN);
 
         let replicas = self
             .log_end_offsets
@@ -64,8 +64,8 @@ impl Readings {
             self.likely_log_end_offset(id, leader, responded_at),
         ) {
             // The reading has only met a batch on its way to the followers.
-            (Some(copied), _) if Some(copied) == end_of(leader) => 0,
-            (Some(copied), Some(likely)) => likely.0.saturating_sub(copied.0),
+            (Some(replicated), _) if Some(replicated) == end_of(leader) => 0,
+            (Some(replicated), Some(likely)) => likely.0.saturating_sub(replicated.0),
             _ => gap.lag_records,
         };
         lacking.saturating_sub(gap.limit_records)

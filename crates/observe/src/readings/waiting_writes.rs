@@ -1,16 +1,16 @@
-//! Finds partitions whose writes with acks=all wait, because an in-sync follower does not copy from
-//! the leader.
+//! Finds partitions whose writes with acks=all wait, because an in-sync follower does not fetch
+//! from the leader.
 //!
 //! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no
-//! records. This file looks at one partition at a time; `copying` says which broker is to blame.
+//! records. This file looks at one partition at a time; `fetching` says which broker is to blame.
 //! The same records give the [`Gap`] of each follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::copying::Pair;
+use super::fetching::Pair;
 use super::{BrokerLogEndOffsets, Readings, is_led_by};
-use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
+use tanist_failover::timing::{REPLICATED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::gap::{Gap, partition_limit};
@@ -21,7 +21,7 @@ use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 const LOG_END_OFFSETS_READ_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
 /// The requests of one sample leave within this time, in any order.
-const SENT_TOGETHER_WITHIN: Duration = COPIED_WITHIN.saturating_sub(STILL_MIN);
+const SENT_TOGETHER_WITHIN: Duration = REPLICATED_WITHIN.saturating_sub(STILL_MIN);
 
 /// A partition whose writes with acks=all wait.
 #[derive(Debug)]
@@ -31,11 +31,11 @@ pub struct WaitingPartition<'a> {
     pub leader: BrokerId,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
-    /// Whether one of them lacks records that it has had time to copy. Otherwise, at least one of
+    /// Whether one of them lacks records that it has had time to fetch. Otherwise, at least one of
     /// them has not asked for more.
     pub are_behind: bool,
-    /// Whether it is a single one, and another in-sync follower is known to copy.
-    pub others_copy: bool,
+    /// Whether it is a single one, and another in-sync follower is known to fetch.
+    pub others_fetch: bool,
     /// Whether a throttle may hold one of them back.
     pub is_throttled: bool,
     pub since: Timestamp,
@@ -102,8 +102,8 @@ struct WaitingWrite {
 struct Conditions {
     leader_epoch: LeaderEpoch,
     isr: BTreeSet<BrokerId>,
-    /// The high watermark then stands still although all replicas copy (KIP-966). An unknown minimum
-    /// counts as met.
+    /// The high watermark then stands still although all replicas fetch (KIP-966). An unknown
+    /// minimum counts as met.
     is_below_min_isr: bool,
 }
 
@@ -132,7 +132,7 @@ struct MeasuredLag {
 /// A partition with records after its high watermark. On a busy partition, that is normal for some
 /// milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct UncopiedRecords {
+pub(crate) struct UnfetchedRecords {
     pub(crate) id: PartitionId,
     pub(crate) leader: BrokerId,
     pub(crate) since: Timestamp,
@@ -216,7 +216,7 @@ impl WaitingWrites {
             waiting.push((*id, write));
         }
 
-        // An error for one partition does not show that its records are copied.
+        // An error for one partition does not show that its records are replicated.
         self.0.retain(|id, _| {
             !(reading.log_end_offsets.contains_key(id) && reading.high_watermarks.contains_key(id))
         });
@@ -245,8 +245,8 @@ impl WaitingWrites {
         self.0.retain(|id, _| is_led_by(id, leader, metadata));
     }
 
-    pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
-        self.0.iter().map(move |(id, write)| UncopiedRecords {
+    pub(super) fn unfetched(&self, leader: BrokerId) -> impl Iterator<Item = UnfetchedRecords> {
+        self.0.iter().map(move |(id, write)| UnfetchedRecords {
             id: *id,
             leader,
             since: write.since,
@@ -349,7 +349,7 @@ impl WaitingWrites {
                 let has_stopped = |broker: BrokerId| {
                     log_end_offsets
                         .get(&broker)
-                        .is_some_and(|own| write.has_stopped_copying(id, own))
+                        .is_some_and(|own| write.has_stopped_fetching(id, own))
                 };
                 let mut followers =
                     write.delayed_by(leader, partition, log_end_offset, has_stopped);
@@ -372,8 +372,8 @@ impl WaitingWrites {
                     write.is_lacked_at(log_end_offset(*broker)) || has_stopped(*broker)
                 });
 
-                // Brokers need about 2 ms for each partition with a new leader epoch, and copy none
-                // of them meanwhile. After a large failover, that can outlast every deadline.
+                // Brokers need about 2 ms for each partition with a new leader epoch, and fetch
+                // none of them meanwhile. After a large failover, that can outlast every deadline.
                 let unchanged_since = followers
                     .iter()
                     .chain([&leader])
@@ -388,7 +388,7 @@ impl WaitingWrites {
                     leader,
                     followers,
                     is_throttled,
-                    others_copy: false,
+                    others_fetch: false,
                     are_behind,
                     since: write.since,
                     unchanged_since,
@@ -424,21 +424,22 @@ impl WaitingWrite {
         let may_have_diverged = end
             .leader_epoch
             .is_some_and(|epoch| epoch < self.conditions.leader_epoch);
-        let copied = if !self.is_told {
+        let fetched = if !self.is_told {
             end.offset
         } else if may_have_diverged {
             self.high_watermark
         } else {
             self.high_watermark.max(end.offset)
         };
-        self.log_end_offset.0.saturating_sub(copied.0)
+        self.log_end_offset.0.saturating_sub(fetched.0)
     }
 
     fn is_lacked_at(&self, log_end_offset: Option<(LogEndOffset, Timestamp)>) -> bool {
         log_end_offset.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }
 
-    /// Returns whether a follower has just copied records that the leader's last reading did not show.
+    /// Returns whether a follower has just fetched records that the leader's last reading did not
+    /// show.
     fn is_overtaken(&self, id: &PartitionId, follower: &BrokerLogEndOffsets) -> bool {
         let is_ahead = follower
             .get(id)
@@ -446,16 +447,16 @@ impl WaitingWrite {
         is_ahead && follower.still_for(id).is_some_and(|time| time.is_zero())
     }
 
-    /// Returns whether a follower's log stands still, although it has had time to copy more.
-    fn has_stopped_copying(&self, id: &PartitionId, follower: &BrokerLogEndOffsets) -> bool {
+    /// Returns whether a follower's log stands still, although it has had time to fetch more.
+    fn has_stopped_fetching(&self, id: &PartitionId, follower: &BrokerLogEndOffsets) -> bool {
         let (Some((end, read_at)), Some(still_for)) = (follower.get(id), follower.still_for(id))
         else {
             return false;
         };
 
-        let expected_end = if read_at >= self.grew_at.plus(COPIED_WITHIN) {
+        let expected_end = if read_at >= self.grew_at.plus(REPLICATED_WITHIN) {
             self.log_end_offset
-        } else if read_at >= self.since.plus(COPIED_WITHIN) {
+        } else if read_at >= self.since.plus(REPLICATED_WITHIN) {
             self.first_log_end_offset
         } else {
             return false;
@@ -480,12 +481,12 @@ impl WaitingWrite {
             .filter(|broker| *broker != leader)
             .collect();
 
-        let copied_at = self.since.plus(COPIED_WITHIN);
+        let replicated_at = self.since.plus(REPLICATED_WITHIN);
         let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_END_OFFSETS_READ_WITHIN;
         if may_be_read_soon
             && in_sync
                 .iter()
-                .any(|broker| log_end_offset(*broker).is_some_and(|(_, at)| at < copied_at))
+                .any(|broker| log_end_offset(*broker).is_some_and(|(_, at)| at < replicated_at))
         {
             return Vec::new();
         }
@@ -494,19 +495,19 @@ impl WaitingWrite {
         // shortest log holds the high watermark, but it is no more to blame than the others.
         // Even that log can end after the high watermark: a new leader does not know where it ends
         // until the follower fetches.
-        let not_copying: Vec<BrokerId> = in_sync
+        let not_fetching: Vec<BrokerId> = in_sync
             .iter()
             .copied()
             .filter(|broker| self.is_lacked_at(log_end_offset(*broker)) || has_stopped(*broker))
             .collect();
-        if !not_copying.is_empty() {
-            return not_copying;
+        if !not_fetching.is_empty() {
+            return not_fetching;
         }
 
         // The leader also waits for a follower that has almost caught up
         // (`Partition.shouldWaitForReplicaToJoinIsr`). Samples cover only the ISR, so the last
         // regular reading must show that such a follower runs.
-        let read_since = copied_at.min(self.confirmed_at.minus(LOG_END_OFFSET_INTERVAL));
+        let read_since = replicated_at.min(self.confirmed_at.minus(LOG_END_OFFSET_INTERVAL));
         let joining: Vec<BrokerId> = partition
             .replicas
             .iter()

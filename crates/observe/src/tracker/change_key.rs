@@ -76,7 +76,7 @@ impl AffectedBrokers {
             Fact::LocalHealth(_)
             | Fact::Sample(_)
             | Fact::FreshLogEndOffsets(_)
-            | Fact::Copies(_)
+            | Fact::SurvivingReplicas(_)
             | Fact::Forwarded { .. }
             | Fact::LogDirs(_)
             | Fact::NewConnection { .. }

@@ -1,7 +1,7 @@
 //! Finds brokers that respond, but do not do their work. Kafka notices none of this.
 //!
 //! Tanist writes no test records. The clients' own traffic is the probe: where they do not write,
-//! they do not wait either. `readings/copying.rs` judges leaders and followers, and `rules` disks.
+//! they do not wait either. `readings/fetching.rs` judges leaders and followers, and `rules` disks.
 //! `samples` reads a few partitions every second while they look suspicious. The result is this
 //! node's vote, not a finding.
 
@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::TrackerUpdate;
 use crate::readings::{GrayEvidence, Readings};
 use rules::{LagEpisode, STALLED_AFTER};
-use tanist_failover::timing::{COPIED_WITHIN, RECOVERS_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
+use tanist_failover::timing::{RECOVERS_WITHIN, REPLICATED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
@@ -45,7 +45,7 @@ pub(super) struct GrayFailures {
     /// that reason.
     partitions_settled_at: BTreeMap<PartitionId, Timestamp>,
     lags: BTreeMap<BrokerId, LagEpisode>,
-    /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
+    /// When each broker last had a lasting lag. Until then, that explains why it did not fetch.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
     current: BTreeMap<BrokerId, GrayEvidence>,
     last_seen_at: BTreeMap<BrokerId, Timestamp>,
@@ -196,7 +196,7 @@ impl GrayFailures {
         let mut evidence = BTreeMap::new();
 
         evidence.extend(
-            readings.copying_votes(now, &self.partitions_settled_at, |broker| {
+            readings.fetching_votes(now, &self.partitions_settled_at, |broker| {
                 self.works_since(broker, signs)
             }),
         );
@@ -300,7 +300,7 @@ impl GrayFailures {
 
         sample.retain(|broker, _| responds(*broker, signs));
         if !sample.is_empty() {
-            self.sample_due_at = now.plus(COPIED_WITHIN);
+            self.sample_due_at = now.plus(REPLICATED_WITHIN);
             probes.push(ProbeRequest::Sample(sample));
         }
 

@@ -187,7 +187,7 @@ impl MetadataLagTracker {
         }
     }
 
-    /// Notes in how many ISRs a broker is. Only a broker that copies can join one.
+    /// Notes in how many ISRs a broker is. Only a broker that fetches can join one.
     pub(super) fn note_shared_isrs(&mut self, broker: BrokerId, shared_isrs: u32) {
         let Some(tracked) = self.brokers.get_mut(&broker) else {
             return;

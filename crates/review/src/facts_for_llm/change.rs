@@ -169,7 +169,7 @@ fn request_text(request: &ChangeRequest) -> String {
         ChangeRequest::Reassign { .. } => "give partitions other leaders or replicas".to_owned(),
         ChangeRequest::Undo { .. } => "undo an earlier change".to_owned(),
         ChangeRequest::Recover { .. } => {
-            "elect the best surviving copy of partitions without a leader".to_owned()
+            "elect the best surviving replica of partitions without a leader".to_owned()
         }
     }
 }
@@ -243,7 +243,7 @@ fn recovery_statements(plan: &ChangePlan) -> Vec<String> {
         };
         *counts.entry(loss).or_default() += 1;
 
-        let transactions = recovery.best.copy.open_transactions.as_ref();
+        let transactions = recovery.best.replica.open_transactions.as_ref();
         if transactions.is_some_and(|open| !open.is_empty()) {
             *counts
                 .entry("an open transaction can block consumers")
@@ -307,11 +307,11 @@ fn concern(warning: &ChangeWarning) -> Option<&'static str> {
         ChangeWarning::DeletesRecords | ChangeWarning::DeletesRemoteRecords => {
             "Kafka deletes records that cannot be restored"
         }
-        ChangeWarning::UncleanElections | ChangeWarning::ForgetsCompleteCopies { .. } => {
+        ChangeWarning::UncleanElections | ChangeWarning::ForgetsCompleteReplicas { .. } => {
             "records can be lost when a leader fails"
         }
-        ChangeWarning::NoCopyToSpare { .. } => "writes fail as soon as one replica is lost",
-        ChangeWarning::FewerCopies | ChangeWarning::FewerReplicas { .. } => {
+        ChangeWarning::NoReplicaToSpare { .. } => "writes fail as soon as one replica is lost",
+        ChangeWarning::FewerAcks | ChangeWarning::FewerReplicas { .. } => {
             "fewer replicas have each acknowledged record"
         }
         ChangeWarning::DiskFills { .. } => "a disk fills up",

@@ -54,7 +54,7 @@ pub(crate) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
 /// Names the traffic that depends on the failed brokers in the role in which they have failed.
 fn affected_traffic(kind: FindingKind, plan: &Plan, snapshot: &Snapshot) -> String {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let not_copying = failed_followers(plan.failed_brokers());
+    let not_fetching = failed_followers(plan.failed_brokers());
 
     let mut led = Vec::new();
     let mut followed = Vec::new();
@@ -66,7 +66,7 @@ fn affected_traffic(kind: FindingKind, plan: &Plan, snapshot: &Snapshot) -> Stri
             if kind != FindingKind::WritesStuck || snapshot.needs_election(id) {
                 led.push(*id);
             }
-        } else if !partition.isr.is_disjoint(&not_copying) {
+        } else if !partition.isr.is_disjoint(&not_fetching) {
             followed.push(*id);
         }
     }
@@ -138,13 +138,13 @@ pub(crate) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) 
         .map(|found| (found.broker, found.kind))
         .chain(plan.failed_brokers())
         .collect();
-    let not_copying = failed_followers(failures.clone());
+    let not_fetching = failed_followers(failures.clone());
 
     let mut isrs = BTreeMap::new();
     for id in concerned_partitions(plan, snapshot) {
         if let Some(partition) = metadata.partitions.get(&id) {
             let minimum = partition.min_isr(metadata.topics.get(&id.topic));
-            let mut working = &partition.isr - &not_copying;
+            let mut working = &partition.isr - &not_fetching;
             // A slow follower still works where it leads.
             working.extend(
                 partition
@@ -214,7 +214,7 @@ pub(crate) fn about_side_effects(plan: &Plan, snapshot: &Snapshot) -> Vec<String
         let effect = match step.action {
             Action::RemoveFromIsr { .. } => {
                 "A broker that is taken out of an ISR stays a replica, and rejoins by itself when \
-                 it copies again."
+                 it fetches again."
                     .to_owned()
             }
             Action::Unregister { broker } => {
@@ -280,5 +280,5 @@ fn records_at_risk(plan: &Plan) -> String {
             count_text(records, "record")
         ),
     };
-    format!("{known}. Any election loses the acks=1 records that are not copied by then.")
+    format!("{known}. Any election loses the acks=1 records that are not replicated by then.")
 }

@@ -104,11 +104,11 @@ pub(crate) fn about_recovery(
     statements.push(probes(broker, snapshot, policy));
     statements.push(metadata_log(broker, snapshot, policy));
 
-    let copied_per_s = plan
+    let fetched_per_s = plan
         .partitions_in_undo()
         .filter_map(|id| snapshot.records_in_per_sec.get(&id, broker))
         .fold(0, u64::saturating_add);
-    statements.push(match copied_per_s {
+    statements.push(match fetched_per_s {
         0 => format!("The logs of the plan's partitions have not grown lately on {broker}."),
         records => format!(
             "As a follower of the plan's partitions, {broker} has lately stored about {} a second.",
@@ -122,7 +122,7 @@ pub(crate) fn about_recovery(
         .filter(|first| first.new_leader == broker);
     if let Some(id) = trial.and_then(|first| first.partitions.iter().next()) {
         let test = if records_per_s(id, snapshot) > 0 {
-            "If the followers do not copy its records within seconds, Tanist moves no other, and \
+            "If the followers do not fetch its records within seconds, Tanist moves no other, and \
              tells people."
         } else {
             "That partition is idle, so the trial can pass without proving anything."
@@ -334,7 +334,7 @@ pub(crate) fn about_other_brokers(
             clauses.push(found.kind.problem(&broker.to_string()));
         } else if !votes::count_votes(broker, snapshot, policy).responds_to_majority() {
             clauses.push(format!("{broker} does not respond to a majority in time"));
-        } else if snapshot.not_copying.contains_key(&broker) {
+        } else if snapshot.not_fetching.contains_key(&broker) {
             clauses.push(FindingKind::SlowFollower.problem(&broker.to_string()));
         }
         clauses.extend(weaknesses(broker, snapshot, policy));

@@ -209,7 +209,7 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
             S11 Afterwards, the weakest ISR has 1 replica that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
-            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
+            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not replicated by then."#]],
     );
 }
 
@@ -242,7 +242,7 @@ fn prompt_states_facts_against_the_plan() {
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
             S11 Afterwards, the weakest ISR has 0 replicas that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
-            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
+            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not replicated by then."#]],
     );
 }
 
@@ -271,7 +271,7 @@ fn prompt_says_which_facts_are_unknown() {
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
             S11 Afterwards, the weakest ISR has 1 replica that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
-            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
+            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not replicated by then."#]],
     );
 }
 
@@ -298,7 +298,7 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         S8 For 1 partition, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 40. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
         S9 The logs of 1 partition were read up to 5 s apart, so the traffic of 5 s can look like lag.
         S10 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
-        S11 It is not known how many records only the old leaders have. Any election loses the acks=1 records that are not copied by then."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
+        S11 It is not known how many records only the old leaders have. Any election loses the acks=1 records that are not replicated by then."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
 #[test]

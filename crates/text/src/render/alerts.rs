@@ -20,8 +20,8 @@ pub use brokers::{
     slow_brokers,
 };
 pub use changes::{
-    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change, slow_copies,
-    stopped_change, stopped_restart,
+    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change,
+    slow_replication_alert, stopped_change, stopped_restart,
 };
 pub use listing::{alert_log_line, open_alerts};
 pub use outages::{
@@ -29,7 +29,7 @@ pub use outages::{
 };
 pub use partitions::{
     OTHER_CLUSTER_REMEDY, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
-    no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
+    no_replica_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 pub use tanist::{
     audit_copies_differ, audit_log_rebuilt, audit_records_lost, broken_certificate_files,

@@ -123,7 +123,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Done {
             record,
             plan,
-            copying,
+            reassigning,
         } => {
             let plan = plan
                 .as_ref()
@@ -133,8 +133,8 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
                 .map(|record| format!(" (record {record})"))
                 .unwrap_or_default();
             line(text!("done{plan}{record}"))
-                + &copying
-                    .map(|change| line(still_copying(change)))
+                + &reassigning
+                    .map(|change| line(still_reassigning(change)))
                     .unwrap_or_default()
         }
         OperatorResponse::MoreApprovalsNeeded { plan, missing } => {
@@ -220,9 +220,9 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
     }
 }
 
-fn still_copying(change: ChangeId) -> Text {
+fn still_reassigning(change: ChangeId) -> Text {
     text!(
-        "Kafka continues to copy data for {change}. To stop this too, run `{}` and `{}`, and \
+        "Kafka continues to move data for {change}. To stop this too, run `{}` and `{}`, and \
          then pause Tanist again.",
         actions::resume(),
         actions::pause_change(change)

@@ -26,7 +26,7 @@ pub(super) use findings::{
     broker_state, diagnosis, evidence, finding, gray_vote, unreachable_votes,
 };
 pub(super) use obstacles::{
-    GAP_GROWS, SINGLE_NODE, blocking_followers, brokers_too_slow, copy_obstacle, objection,
+    GAP_GROWS, SINGLE_NODE, blocking_followers, brokers_too_slow, election_obstacle, objection,
     objections, people, reason_for_approval, ruling,
 };
 pub(super) use outcomes::step_status;

@@ -123,7 +123,7 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
         spec.settings.elr = rng.true_with_permille(700);
     }
 
-    // Followers only count as lagging if there is something to copy.
+    // Followers only count as lagging if there is something to replicate.
     let write_rate = WriteRate {
         acks_all_per_s: 0,
         acks_one_per_s: 5,

@@ -1,4 +1,4 @@
-//! Tests replication throttles: which copies they slow down, and by how much.
+//! Tests replication throttles: which fetches they slow down, and by how much.
 #![cfg(test)]
 
 use std::collections::BTreeSet;
@@ -136,7 +136,7 @@ fn joined(
 /// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/system/kafka/wire.rs` repeats the
 /// first measurement.
 #[test]
-fn copy_times_under_a_throttle_match_measurements() {
+fn replication_times_under_a_throttle_match_measurements() {
     for (rate, within, least, most) in [
         (None, 5.0, 0.0, 1.0),
         (Some(1_000_000), 10.0, 2.7, 4.2),
@@ -171,7 +171,7 @@ fn copy_times_under_a_throttle_match_measurements() {
 }
 
 #[test]
-fn throttle_of_one_byte_per_second_stops_the_copy() {
+fn throttle_of_one_byte_per_second_stops_replication() {
     let (mut lab, partition) = filled(Version::V4_3);
     throttle(
         &mut lab,
@@ -190,7 +190,7 @@ fn throttle_of_one_byte_per_second_stops_the_copy() {
     let (_, took) = joined(&mut lab, partition, 5.0);
     assert!(
         took.is_some_and(|took| took < secs(1.0)),
-        "without a throttle, the copy continues at once: {took:?}"
+        "without a throttle, replication continues at once: {took:?}"
     );
 }
 

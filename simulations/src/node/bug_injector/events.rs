@@ -7,7 +7,7 @@ use tanist_controller::event::{Event, NodeRole};
 use tanist_model::basics::ids::{LeaderEpoch, NodeId, Offset};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{
-    ConnectionEvent, CopyResponse, Fact, Observation, PingOutcome,
+    ConnectionEvent, Fact, Observation, PingOutcome, ReplicaResponse,
 };
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
@@ -117,7 +117,7 @@ impl BugInjector {
                 self.take_injected_events()
             }
             (bug, mut event) => {
-                alter_copies(bug, &mut event);
+                alter_surviving_replicas(bug, &mut event);
                 self.events_seen = self.events_seen.wrapping_add(1);
                 self.track_event(&event);
                 vec![event]
@@ -202,23 +202,23 @@ impl BugInjector {
 }
 
 /// Changes what a broker has told about its replicas of partitions without a leader.
-fn alter_copies(bug: InjectedBug, event: &mut Event) {
+fn alter_surviving_replicas(bug: InjectedBug, event: &mut Event) {
     let Event::Observed(Observation {
-        fact: Fact::Copies(reading),
+        fact: Fact::SurvivingReplicas(reading),
         ..
     }) = event
     else {
         return;
     };
 
-    for (_, response) in Arc::make_mut(&mut reading.copies).values_mut() {
+    for (_, response) in Arc::make_mut(&mut reading.replicas).values_mut() {
         match (bug, response) {
-            (InjectedBug::ElectsLongestLog, CopyResponse::Described(copy)) => {
-                copy.last_epoch = Some(LeaderEpoch(0));
-                copy.last_epoch_start = Offset(0);
+            (InjectedBug::ElectsLongestLog, ReplicaResponse::Described(replica)) => {
+                replica.last_epoch = Some(LeaderEpoch(0));
+                replica.last_epoch_start = Offset(0);
             }
-            (InjectedBug::OverstatesLoss, CopyResponse::Described(copy)) => {
-                copy.high_watermark = Offset(copy.high_watermark.0.saturating_mul(10));
+            (InjectedBug::OverstatesLoss, ReplicaResponse::Described(replica)) => {
+                replica.high_watermark = Offset(replica.high_watermark.0.saturating_mul(10));
             }
             _ => {}
         }

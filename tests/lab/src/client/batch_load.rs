@@ -119,13 +119,16 @@ impl BatchLoad {
             followers,
             producer,
         };
-        load.await_first_copies().await?;
+        load.await_first_fetches().await?;
         Ok(load)
     }
 
     /// A follower that asks for a new partition too early waits for a second.
-    async fn await_first_copies(&self) -> Result<(), LabError> {
-        let wait = Wait::begin(format!("the followers to copy {}", self.topic), TIMEOUT);
+    async fn await_first_fetches(&self) -> Result<(), LabError> {
+        let wait = Wait::begin(
+            format!("the followers to replicate {}", self.topic),
+            TIMEOUT,
+        );
         for follower in Self::FOLLOWERS {
             loop {
                 match self.log_end_offsets(follower).await {
@@ -198,7 +201,7 @@ impl BatchLoad {
                 partition,
                 leader,
                 log_end_offset,
-                // The last batch can be copied although its acknowledgement has not arrived.
+                // The last batch can be replicated although its acknowledgement has not arrived.
                 lost_records: (acknowledged_end - log_end_offset).max(0),
             });
         }

@@ -85,7 +85,7 @@ const THIRD: BrokerId = BrokerId(3);
 pub const LARGE_RECORDS: u32 = 2;
 /// Must be below `message.max.bytes`.
 pub const LARGE_RECORD_BYTES: usize = 900_000;
-/// Idle fetches alone use up this rate, so no record is copied.
+/// Idle fetches alone use up this rate, so no record is replicated.
 const BLOCKING_BYTES_PER_S: u64 = 1;
 /// All brokers of the cluster, beginning with the faulty one.
 pub const BROKERS: [BrokerId; 3] = [FAULTY_BROKER, SECOND, THIRD];

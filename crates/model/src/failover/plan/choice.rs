@@ -232,7 +232,7 @@ pub enum Ineligible {
     Cordoned,
     Reassigning,
     StaleMetadata,
-    /// A follower does not copy, and an election would restart Kafka's wait for it. The old
+    /// A follower does not fetch, and an election would restart Kafka's wait for it. The old
     /// leader may only be pausing.
     FollowerStalled,
     /// The leader may still run, and the gap is unknown or a follower is too far behind.
@@ -241,7 +241,7 @@ pub enum Ineligible {
     KeepsReturning,
     /// The leader is only silent and may be pausing, and has too many busier partitions.
     MayOnlyPause,
-    /// A replication throttle would keep a follower from copying from a new leader, and no crash of
-    /// the old leader is confirmed.
+    /// A replication throttle would keep a follower from fetching from a new leader, and no crash
+    /// of the old leader is confirmed.
     FollowerThrottled,
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::readings::{GrayEvidence, Readings, ReplicaLogEndOffset};
-use tanist_failover::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN};
+use tanist_failover::timing::{REPLICATED_WITHIN, ROUND_INTERVAL, STILL_MIN};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -16,7 +16,7 @@ const LAG_SUSPICIOUS_AFTER: Duration = ROUND_INTERVAL.saturating_mul(2);
 
 /// How long a broker must lag before its disk counts as stalled: until two samples can show that
 /// its logs stand still.
-pub(super) const STALLED_AFTER: Duration = COPIED_WITHIN.saturating_mul(2);
+pub(super) const STALLED_AFTER: Duration = REPLICATED_WITHIN.saturating_mul(2);
 
 /// A log counts as busy at some time if it has grown within this time before. That covers two
 /// regular readings.

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::rules::{LagEpisode, was_busy};
-use crate::readings::{Readings, ReplicaLogEndOffset, UncopiedRecords};
-use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN};
+use crate::readings::{Readings, ReplicaLogEndOffset, UnfetchedRecords};
+use tanist_failover::timing::{REPLICATED_WITHIN, STILL_MIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
@@ -20,7 +20,7 @@ type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
 
 /// After this time, two regular readings show the same as samples, even if both are late.
 pub(super) const SAMPLED_FOR: Duration = LOG_END_OFFSET_INTERVAL
-    .saturating_add(COPIED_WITHIN)
+    .saturating_add(REPLICATED_WITHIN)
     .saturating_mul(2);
 
 /// How many partitions of one broker a sample has for each reason.
@@ -33,7 +33,7 @@ const SOURCES_MAX: usize = 3;
 ///
 /// On a busy cluster, most regular readings show some. So at first only the leader is asked, once.
 /// If a high watermark has not moved, all its replicas are asked, and also for other partitions
-/// that show whether they copy at all.
+/// that show whether they fetch at all.
 ///
 /// Partitions with a new leader are left alone until their time in `settled_at`.
 pub(super) fn of_high_watermarks(
@@ -46,23 +46,33 @@ pub(super) fn of_high_watermarks(
         return sample;
     };
 
-    let mut open: Vec<UncopiedRecords> = readings
-        .uncopied_records()
-        .filter(|uncopied| may_move(uncopied, metadata) && is_recent(uncopied, settled_at, now))
+    let mut open: Vec<UnfetchedRecords> = readings
+        .unfetched_records()
+        .filter(|unfetched| may_move(unfetched, metadata) && is_recent(unfetched, settled_at, now))
         .collect();
-    let stands_still = open.iter().any(|uncopied| uncopied.still_for >= STILL_MIN);
+    let stands_still = open
+        .iter()
+        .any(|unfetched| unfetched.still_for >= STILL_MIN);
     if !stands_still {
-        open.retain(|uncopied| uncopied.is_regular && now.since(uncopied.since) >= COPIED_WITHIN);
+        open.retain(|unfetched| {
+            unfetched.is_regular && now.since(unfetched.since) >= REPLICATED_WITHIN
+        });
     }
 
     // Where most records wait, a failover would delete most.
-    open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since, Reverse(uncopied.records)));
+    open.sort_by_key(|unfetched| {
+        (
+            unfetched.leader,
+            unfetched.since,
+            Reverse(unfetched.records),
+        )
+    });
     for of_leader in open.chunk_by(|one, next| one.leader == next.leader) {
-        for uncopied in of_leader.iter().take(PARTITIONS_MAX) {
+        for unfetched in of_leader.iter().take(PARTITIONS_MAX) {
             sample
-                .entry(uncopied.leader)
+                .entry(unfetched.leader)
                 .or_default()
-                .insert(uncopied.id);
+                .insert(unfetched.id);
         }
     }
 
@@ -76,7 +86,7 @@ pub(super) fn of_high_watermarks(
         .flat_map(|id| isr_of(*id, metadata))
         .collect();
     for broker in involved {
-        partitions.extend(copied_by(broker, now, readings));
+        partitions.extend(fetched_by(broker, now, readings));
     }
 
     for id in partitions {
@@ -100,37 +110,37 @@ pub(super) fn add_unmeasured_lags(
         return;
     };
 
-    for uncopied in readings.uncopied_records() {
+    for unfetched in readings.unfetched_records() {
         // Brokers are busy after an election, and their followers need a moment.
-        let has_settled = settled_at.get(&uncopied.id).is_none_or(|at| now >= *at);
-        if uncopied.has_unmeasured_lag && has_settled {
-            for broker in isr_of(uncopied.id, metadata) {
-                sample.entry(broker).or_default().insert(uncopied.id);
+        let has_settled = settled_at.get(&unfetched.id).is_none_or(|at| now >= *at);
+        if unfetched.has_unmeasured_lag && has_settled {
+            for broker in isr_of(unfetched.id, metadata) {
+                sample.entry(broker).or_default().insert(unfetched.id);
             }
         }
     }
 }
 
 /// Returns whether the high watermark can move. With too few replicas in sync, it stands still
-/// although all of them copy (KIP-966). An unknown minimum counts as met.
-fn may_move(uncopied: &UncopiedRecords, metadata: &ClusterMetadata) -> bool {
-    let Some(partition) = metadata.partitions.get(&uncopied.id) else {
+/// although all of them fetch (KIP-966). An unknown minimum counts as met.
+fn may_move(unfetched: &UnfetchedRecords, metadata: &ClusterMetadata) -> bool {
+    let Some(partition) = metadata.partitions.get(&unfetched.id) else {
         return false;
     };
 
-    let min_isr = partition.min_isr(metadata.topics.get(&uncopied.id.topic));
-    partition.leader == Some(uncopied.leader)
+    let min_isr = partition.min_isr(metadata.topics.get(&unfetched.id.topic));
+    partition.leader == Some(unfetched.leader)
         && min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr)
 }
 
 /// Returns whether the partition has settled, and has since waited for less than [`SAMPLED_FOR`].
 fn is_recent(
-    uncopied: &UncopiedRecords,
+    unfetched: &UnfetchedRecords,
     settled_at: &BTreeMap<PartitionId, Timestamp>,
     now: Timestamp,
 ) -> bool {
-    let settled_at = settled_at.get(&uncopied.id).copied().unwrap_or_default();
-    let since = uncopied.since.max(settled_at);
+    let settled_at = settled_at.get(&unfetched.id).copied().unwrap_or_default();
+    let since = unfetched.since.max(settled_at);
     now >= since && now.since(since) < SAMPLED_FOR
 }
 
@@ -143,8 +153,8 @@ fn isr_of(id: PartitionId, metadata: &ClusterMetadata) -> impl Iterator<Item = B
         .copied()
 }
 
-/// Returns busy partitions that a broker copies, each from another leader.
-fn copied_by(broker: BrokerId, now: Timestamp, readings: &Readings) -> Vec<PartitionId> {
+/// Returns busy partitions that a broker fetches, each from another leader.
+fn fetched_by(broker: BrokerId, now: Timestamp, readings: &Readings) -> Vec<PartitionId> {
     let mut leaders = BTreeSet::from([broker]);
     busiest(broker, now, readings)
         .filter(|id| leader_of(id, readings).is_some_and(|leader| leaders.insert(leader)))

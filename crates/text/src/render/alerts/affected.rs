@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::failover::copying::TightThrottle;
+use tanist_model::failover::replication::TightThrottle;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
 use crate::render::formatting::{TopicNames, count_text, full_sentence, join_and};
@@ -17,8 +17,8 @@ pub(super) const NAMED_PARTITIONS_MAX: usize = 3;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AffectedPartitions {
     pub offline: PartitionSet,
-    /// The brokers with a complete copy of the partitions without a leader.
-    pub last_copies: BTreeSet<BrokerId>,
+    /// The brokers with a complete replica of the partitions without a leader.
+    pub last_replicas: BTreeSet<BrokerId>,
     /// The brokers that respond, although Kafka has fenced them.
     pub fenced_but_running: BTreeSet<BrokerId>,
     pub under_min_isr: PartitionSet,
@@ -31,7 +31,7 @@ pub struct AffectedPartitions {
     pub reassigning: PartitionSet,
     /// How many partitions have an unreachable leader.
     pub leader_unreachable: usize,
-    /// The throttle that keeps their replicas from copying, or their failover from running.
+    /// The throttle that keeps their replicas from fetching, or their failover from running.
     pub throttle: Option<TightThrottle>,
 }
 
@@ -100,20 +100,20 @@ pub(super) fn partition_details(
 ) -> Vec<Text> {
     let mut details = Vec::from_iter(sentences::save_logs_first(&partitions.with_lost_records));
     if !partitions.offline.is_empty() {
-        let copies = join_and(&partitions.last_copies);
-        details.push(match partitions.last_copies.len() {
-            0 => "Kafka knows no broker with a complete copy.".into(),
+        let brokers = join_and(&partitions.last_replicas);
+        details.push(match partitions.last_replicas.len() {
+            0 => "Kafka knows no broker with a complete replica.".into(),
             1 => text!(
-                "Kafka waits for {copies}, because it knows no other complete copy. If {copies} \
-                 starts with empty disks, all copies can be erased."
+                "Kafka waits for {brokers}, because it knows no other complete replica. If \
+                 {brokers} starts with empty disks, all replicas can be erased."
             ),
             _ => text!(
-                "Kafka waits for {copies}, because it knows no other complete copies. If they \
-                 start with empty disks, all copies can be erased."
+                "Kafka waits for {brokers}, because it knows no other complete replicas. If they \
+                 start with empty disks, all replicas can be erased."
             ),
         });
         details.push(sentences::bring_back_or_recover(
-            &partitions.last_copies,
+            &partitions.last_replicas,
             hung,
             &partitions.fenced_but_running,
         ));
@@ -121,7 +121,7 @@ pub(super) fn partition_details(
 
     if !partitions.under_min_isr.is_empty() {
         details.push(
-            "More replicas must copy their records before writes with acks=all work again.".into(),
+            "More replicas must catch up with their leaders before writes with acks=all work again.".into(),
         );
     }
 

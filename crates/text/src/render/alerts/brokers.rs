@@ -41,7 +41,7 @@ pub fn keeps_failing(broker: BrokerId) -> AlertText {
 }
 
 /// Describes brokers that work, but slowly: those that need these times for a response, and
-/// followers that copy late. Faster brokers could lead for `to_demote`.
+/// followers that replicate late. Faster brokers could lead for `to_demote`.
 pub fn slow_brokers(
     response_times: &BTreeMap<BrokerId, Duration>,
     to_demote: BTreeSet<BrokerId>,
@@ -76,12 +76,12 @@ pub fn slow_brokers(
 
     if !late_followers.is_empty() {
         let names = join_and(late_followers);
-        let copy = if late_followers.len() == 1 {
-            "copies"
+        let fetch = if late_followers.len() == 1 {
+            "replicates"
         } else {
-            "copy"
+            "replicate"
         };
-        titles.push(format!("{names} {copy} records more than a second late"));
+        titles.push(format!("{names} {fetch} records more than a second late"));
         details.push(text!(
             "Kafka keeps {names} in the ISRs, so each acks=all write to these partitions takes as \
              long. Check the disks of {names}, and the network between the brokers."

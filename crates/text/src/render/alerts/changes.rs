@@ -8,10 +8,10 @@ use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::change::restart::RestartStop;
-use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::review::Review;
 use tanist_model::kafka::metadata::ClusterMetadata;
-use tanist_model::kafka::throttle::{THROTTLE_RATES, ThrottledCopies};
+use tanist_model::kafka::throttle::{SlowReplication, THROTTLE_RATES};
 
 use super::AlertText;
 use super::affected::few_or_count;
@@ -32,7 +32,7 @@ pub fn harmful_change(
     undo: Option<ChangeId>,
 ) -> AlertText {
     let next: Text = match undo {
-        Some(undo) => text!("Tanist undoes it with {undo}, because that copies no data."),
+        Some(undo) => text!("Tanist undoes it with {undo}, because that moves no data."),
         None if plan.can_undo() => {
             text!(
                 "To restore what it has replaced: {}",
@@ -52,7 +52,7 @@ pub fn harmful_change(
     )
 }
 
-/// Describes a change that may move no leader, because followers cannot copy.
+/// Describes a change that may move no leader, because followers cannot fetch.
 pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText {
     let details = vec![
         text!(
@@ -167,16 +167,16 @@ pub fn stopped_restart(why: &RestartStop) -> AlertText {
     )
 }
 
-/// Describes copies that a throttle delays too much.
-pub fn slow_copies(copies: &ThrottledCopies, metadata: &ClusterMetadata) -> AlertText {
+/// Describes reassignments that a throttle delays too much.
+pub fn slow_replication_alert(slow: &SlowReplication, metadata: &ClusterMetadata) -> AlertText {
     const DAY: u64 = 86_400;
-    let partitions = few_or_count(&copies.partitions, metadata);
-    let takes = match copies.takes.map(|takes| takes.as_secs() / DAY) {
+    let partitions = few_or_count(&slow.partitions, metadata);
+    let takes = match slow.takes.map(|takes| takes.as_secs() / DAY) {
         None => "will never end".to_owned(),
         Some(days) if days < 2 * 365 => format!("will take {days} days"),
         Some(days) => format!("will take {} years", days / 365),
     };
-    let limit = match copies.bytes_per_s {
+    let limit = match slow.bytes_per_s {
         bytes @ 0..1_000_000 => format!("{bytes} bytes/s"),
         bytes => format!("{}/s", bytes_text(bytes)),
     };
@@ -189,11 +189,11 @@ pub fn slow_copies(copies: &ThrottledCopies, metadata: &ClusterMetadata) -> Aler
          --entity-name BROKER --add-config {rates}"
     );
     AlertText::new(
-        format!("copying {partitions} {takes}, because replication is limited to {limit}"),
+        format!("reassigning {partitions} {takes}, because replication is limited to {limit}"),
         vec![
             text!(
                 "Somebody has set this limit on {}.",
-                join_and(&copies.brokers)
+                join_and(&slow.brokers)
             ),
             text!(
                 "Set a higher one in bytes per second, such as 50 MB/s, on each of them: {}",

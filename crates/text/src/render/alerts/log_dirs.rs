@@ -109,7 +109,7 @@ fn lost_disk_advice(
     offline_replicas: &PartitionSet,
     metadata: &ClusterMetadata,
 ) -> Vec<Text> {
-    let (only_copies, recoverable): (Vec<_>, Vec<_>) = offline_replicas
+    let (only_replicas, recoverable): (Vec<_>, Vec<_>) = offline_replicas
         .iter()
         .filter_map(|id| Some((id, metadata.partitions.get(&id)?)))
         .filter(|(_, partition)| partition.leader.is_none())
@@ -119,20 +119,20 @@ fn lost_disk_advice(
     if !recoverable.is_empty() {
         advice.push(text!(
             "If the files are lost, recover first (`{}`), and replace the disk only afterwards. \
-             If {broker} returns with an empty disk before that, all copies can be erased.",
+             If {broker} returns with an empty disk before that, all replicas can be erased.",
             actions::recover_broker(broker)
         ));
     }
-    if !only_copies.is_empty() {
-        let partitions: PartitionSet = only_copies.iter().map(|(id, _)| *id).collect();
+    if !only_replicas.is_empty() {
+        let partitions: PartitionSet = only_replicas.iter().map(|(id, _)| *id).collect();
         advice.push(text!(
-            "No other broker has a copy of {}. If you replace the disk, these records are lost.",
+            "No other broker has a replica of {}. If you replace the disk, these records are lost.",
             names_of(&partitions, metadata).partitions(&partitions)
         ));
     }
     if advice.is_empty() {
         advice.push(text!(
-            "While all partitions have a leader, you can also replace the disk: {broker} copies \
+            "While all partitions have a leader, you can also replace the disk: {broker} fetches \
              the records back after its restart. Or move all its replicas to other brokers: {}",
             actions::change(&ChangeRequest::Drain { broker })
         ));

@@ -9,11 +9,11 @@ use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_record::Isolation;
-use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::plan::PlanDigest;
+use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::review::HoldReason;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
@@ -23,7 +23,7 @@ use super::affected::{
     start_also_needed, throttle_text, with_throttle,
 };
 use super::brokers::{PAUSE_CAUSES, in_sync_title, pauses};
-use super::partitions::{NOT_COPYING_CAUSES, error_text};
+use super::partitions::{NOT_FETCHING_CAUSES, error_text};
 use super::{AlertText, log_dirs};
 use crate::render::answer::risks::{LOWER_MIN_ISR, lower_min_isr};
 use crate::render::audit::cost::{approval_text, writes_text};
@@ -57,7 +57,7 @@ pub struct Outage<'a> {
     pub metadata: &'a ClusterMetadata,
 }
 
-/// What the drain of a broker that stays dead would copy.
+/// What the drain of a broker that stays dead would move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DrainOffer {
     pub broker: BrokerId,
@@ -96,8 +96,8 @@ pub struct FailedBroker<'a> {
     pub deadline_wall_ms: Option<u64>,
 }
 
-const FAILED_TRIAL: &str = "It has failed its trial with one partition: the followers did not copy \
-    a new record, or no client wrote one.";
+const FAILED_TRIAL: &str = "It has failed its trial with one partition: the followers did not \
+    fetch a new record, or no client wrote one.";
 
 /// What Tanist does by itself to return the leadership to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,12 +112,12 @@ pub enum Failback {
 /// Whether records would be lost with the disks of a failed broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BrokerData {
-    /// Each of its partitions has a complete copy on a broker that works.
-    Copied,
-    /// A partition has no such copy, so this broker may have the best one.
+    /// Each of its partitions has a complete replica on a broker that works.
+    Replicated,
+    /// A partition has no such replica, so this broker may have the best one.
     MayBeNeeded,
     /// The broker was the last replica in sync of a partition.
-    LastCopy,
+    LastReplica,
 }
 
 /// How far a failed broker has recovered.
@@ -157,7 +157,7 @@ pub enum Response<'a> {
     },
     DoesNotAct(&'a Inaction),
     PlanFailed,
-    /// The other brokers did not copy from the recovered broker, so others lead its partitions.
+    /// The other brokers did not fetch from the recovered broker, so others lead its partitions.
     FailbackFailed,
     /// Tanist returns the leadership when the broker has been healthy for this long.
     WillFailBack {
@@ -381,7 +381,7 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
             Some(FailedBroker { broker, .. }) => {
                 format!(
                     "{broker} cannot lead its partitions again, because other brokers do not \
-                     copy from it"
+                     fetch from it"
                 )
             }
             _ if awaits_approval && !affects_clients => {
@@ -419,7 +419,7 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
             .all(|leader| leader.follower_to_blame == Some(follower))
     {
         let leaders = join_and(failed.iter().map(|leader| leader.broker));
-        return format!("writes to {leaders} are stuck, because {follower} does not copy");
+        return format!("writes to {leaders} are stuck, because {follower} does not fetch");
     }
 
     if let [broker] = failed {
@@ -582,7 +582,7 @@ fn deadline_text(brokers: &[FailedBroker]) -> Option<Text> {
     };
 
     Some(text!(
-        "The deadline is {} UTC (replica.lag.time.max.ms): followers that cannot copy then leave \
+        "The deadline is {} UTC (replica.lag.time.max.ms): followers that cannot fetch then leave \
          the ISR, and can no longer take over.{unless_rejected}",
         crate::render::formatting::utc_seconds(deadline_wall_ms)
     ))
@@ -600,7 +600,7 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
             }
         }
         Response::AwaitsApproval(plan, records @ 1..) => text!(
-            "Another leader would delete at least {} that followers have not copied. Producers \
+            "Another leader would delete at least {} that followers have not replicated. Producers \
              with acks=1 do not send them again. The number {}. A plan waits for your approval: {}",
             count_text(*records, "record"),
             sentences::GAP_GROWS,
@@ -617,7 +617,7 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
             actions::show_plan(plan)
         ),
         Response::TrialMayDeleteRecords(plan) => text!(
-            "Producers seem to write with acks=1. If followers still cannot copy from {}, its \
+            "Producers seem to write with acks=1. If followers still cannot fetch from {}, its \
              trial ends in another failover, which deletes some of their records. A plan waits for your approval: {}",
             failed.broker,
             actions::show_plan(plan)
@@ -654,7 +654,7 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
         // The alert says elsewhere what to check and to run.
         Response::FailbackFailed if failed.recovery == Recovery::Down => FAILED_TRIAL.into(),
         Response::FailbackFailed => text!(
-            "{FAILED_TRIAL} {NOT_COPYING_CAUSES} Then run: {}",
+            "{FAILED_TRIAL} {NOT_FETCHING_CAUSES} Then run: {}",
             actions::undo(failed.incident)
         ),
         Response::WillFailBack {
@@ -753,14 +753,14 @@ fn unreplicated_text(
 /// match it.
 fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<Text> {
     match data {
-        BrokerData::Copied => None,
+        BrokerData::Replicated => None,
         BrokerData::MayBeNeeded => Some(text!(
-            "Keep the disks of {broker}: some of its partitions may have no complete copy on a \
+            "Keep the disks of {broker}: some of its partitions may have no complete replica on a \
              broker that works."
         )),
-        BrokerData::LastCopy => Some(text!(
+        BrokerData::LastReplica => Some(text!(
             "Keep the disks of {broker}: it was the last replica in sync. If it starts with \
-             empty disks, all copies can be erased. If its disks are lost, recover first (`{}`), \
+             empty disks, all replicas can be erased. If its disks are lost, recover first (`{}`), \
              and replace them only afterwards.",
             actions::recover_broker(*broker)
         )),
@@ -828,7 +828,7 @@ fn drain_text(offer: &DrainOffer) -> Text {
     };
 
     text!(
-        "If {broker} is gone for good, {first}copy its {}{size} from the leaders to other \
+        "If {broker} is gone for good, {first}move its {}{size} to other \
          brokers: {}",
         count_text(offer.replicas, "replica"),
         actions::change(&ChangeRequest::Drain { broker })
@@ -858,7 +858,9 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     steps.extend(start_also_needed(&outage.partitions));
 
     let keeps_disks = !outage.partitions.with_lost_records.is_empty()
-        || down.iter().any(|failed| failed.data != BrokerData::Copied);
+        || down
+            .iter()
+            .any(|failed| failed.data != BrokerData::Replicated);
     match dead.as_slice() {
         // The alert already says which broker to start first.
         _ if !outage.partitions.offline.is_empty() => {}
@@ -878,7 +880,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         [..] => steps.push("Start these brokers again, or replace them.".into()),
     }
 
-    let is_named = |failed: &FailedBroker| outage.partitions.last_copies.contains(&failed.broker);
+    let is_named = |failed: &FailedBroker| outage.partitions.last_replicas.contains(&failed.broker);
     steps.extend(
         down.iter()
             .filter(|failed| !is_named(failed))
@@ -955,7 +957,7 @@ fn until_in_sync(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<Text> {
     // Other alerts can have further such partitions, so a count would contradict `tanist status`.
     if !outage.partitions.at_min_isr.is_empty() {
         steps.push(
-            "Some partitions have no copy to spare. Do not stop another broker until this alert \
+            "Some partitions have no replica to spare. Do not stop another broker until this alert \
              ends."
                 .into(),
         );

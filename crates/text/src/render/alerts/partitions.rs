@@ -1,5 +1,5 @@
-//! The texts of the alerts about partitions that do not work, have no copy to spare, or have lost
-//! replicas or records, and about a cluster that Tanist cannot read.
+//! The texts of the alerts about partitions that do not work, have no replica to spare, or have
+//! lost replicas or records, and about a cluster that Tanist cannot read.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,11 +28,11 @@ use crate::{Text, actions, text};
 /// An alert contains commands for at most this many topics.
 const NAMED_TOPICS_MAX: usize = 3;
 
-/// Why followers do not copy from a leader that works.
-pub(super) const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the \
-    leader has changed, restart the brokers that still use the old one.";
+/// Why followers do not fetch from a leader that works.
+pub(super) const NOT_FETCHING_CAUSES: &str = "Check the network between these brokers. If the \
+    address of the leader has changed, restart the brokers that still use the old one.";
 
-/// Followers that work but do not copy from these leaders. If one of the two sets is empty, the
+/// Followers that work but do not fetch from these leaders. If one of the two sets is empty, the
 /// other one is the reason.
 #[derive(Debug, Default)]
 pub struct StuckFollowers {
@@ -58,8 +58,8 @@ pub fn cluster(
     metadata: &ClusterMetadata,
 ) -> AlertText {
     let effect = effect(partitions, metadata);
-    // A broker can run without its copy, for example if a log directory has failed.
-    let mut running = partitions.last_copies.clone();
+    // A broker can run without its replica, for example if a log directory has failed.
+    let mut running = partitions.last_replicas.clone();
     running.retain(|broker| error.is_none() && metadata.is_active(*broker));
     let mut details = partition_details(partitions, &running);
     details.extend(throttle_text(partitions));
@@ -98,7 +98,7 @@ pub fn cluster(
         )),
         None if cause.is_some() => details.push(text!(
             "The cause is not known. After a large failover, brokers can need some time to apply it. \
-             {NOT_COPYING_CAUSES} A replication throttle can also be the reason."
+             {NOT_FETCHING_CAUSES} A replication throttle can also be the reason."
         )),
         None => details.push(text!(
             "Check the brokers that have these partitions: {}",
@@ -152,7 +152,7 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
 
 /// `topics` counts the `partitions`. `out_of_sync` are the brokers whose replicas of them are not
 /// in sync. In `by_setting`, all replicas are.
-pub fn no_copy_to_spare(
+pub fn no_replica_to_spare(
     partitions: &PartitionSet,
     topics: &TopicCounts,
     out_of_sync: &BTreeSet<BrokerId>,
@@ -185,7 +185,7 @@ pub fn no_copy_to_spare(
         few_or_count(partitions, metadata)
     };
     AlertText::new(
-        format!("{subject} {} no copy to spare", risks::have(topics)),
+        format!("{subject} {} no replica to spare", risks::have(topics)),
         details,
     )
     .about_partitions()
@@ -235,7 +235,7 @@ pub fn lost_replicas(
 pub struct ReplicaLoss<'a> {
     pub broker: BrokerId,
     pub partitions: &'a PartitionSet,
-    /// How many of the partitions have no other copy.
+    /// How many of the partitions have no other replica.
     pub with_one_replica: usize,
     /// Whether Tanist has switched off fast failovers because of this loss.
     pub switched_off: bool,
@@ -279,7 +279,7 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, metadata: &ClusterMetadata) -> Alert
     ));
     details.push(text!(
         "If {broker} starts without them, it keeps their old files in its log.dirs, in folders \
-         whose names end in -stray. Kafka copies everything again, so check the free space. \
+         whose names end in -stray. Kafka replicates everything again, so check the free space. \
          Delete these folders when the replicas are in sync again."
     ));
 

@@ -178,7 +178,7 @@ fn outlook_table(view: &CheckupView, style: Style) -> Text {
             BrokerFailure::Hang => "the process hangs",
             BrokerFailure::ClientsCutOff => "clients cannot connect",
             BrokerFailure::DiskStalled => "the disk hangs",
-            BrokerFailure::FollowersCutOff => "followers cannot copy",
+            BrokerFailure::FollowersCutOff => "followers cannot fetch",
         };
         let alone = outlook.connected_without_tanist();
         let mut add_row = |name: &str, with_tanist: Outage| {
@@ -394,7 +394,7 @@ fn purpose(ability: Ability) -> &'static str {
         Ability::AddPartitions => "add partitions (tanist change)",
         Ability::ChangeTopicSettings => "change topic settings (tanist change)",
         Ability::CreateTopics => "create topics (tanist change)",
-        Ability::ThrottleCopies => "limit the traffic of copies (tanist change)",
-        Ability::CompareCopies => "compare surviving copies (tanist recover)",
+        Ability::ThrottleReassignments => "limit the traffic of reassignments (tanist change)",
+        Ability::CompareReplicas => "compare surviving replicas (tanist recover)",
     }
 }

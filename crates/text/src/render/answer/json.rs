@@ -76,7 +76,7 @@ mod tests {
         let done = OperatorResponse::Done {
             record: Some(RecordIndex(7)),
             plan: None,
-            copying: None,
+            reassigning: None,
         };
         let line = answer(&done).unwrap();
         assert_eq!(

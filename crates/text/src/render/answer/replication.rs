@@ -255,7 +255,7 @@ pub fn problem_text(partition: &PartitionView) -> Option<&'static str> {
     } else if partition.reassigning {
         "being reassigned"
     } else if has(PartitionProblem::AtMinIsr) {
-        "no copy to spare"
+        "no replica to spare"
     } else {
         return None;
     })

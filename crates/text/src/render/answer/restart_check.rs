@@ -177,7 +177,7 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
                 actions::show_plan(plan)
             )
         }
-        RestartObjection::Copying {
+        RestartObjection::Reassigning {
             change,
             seconds_left,
         } => {
@@ -188,7 +188,7 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
                 )
             });
             text!(
-                "Tanist copies replicas for {change}{}. To restart a broker before that: {}",
+                "Tanist moves replicas for {change}{}. To restart a broker before that: {}",
                 left.unwrap_or_default(),
                 actions::pause_change(*change)
             )

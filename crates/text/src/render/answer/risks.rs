@@ -219,7 +219,7 @@ fn problem(risk: &Risk) -> String {
             topics,
         } => {
             format!(
-                "The reassignment of {} has copied nothing for {}.",
+                "The reassignment of {} has made no progress for {}.",
                 partitions(topics),
                 duration_text(*stalled_for)
             )

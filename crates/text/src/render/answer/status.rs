@@ -278,7 +278,7 @@ fn holds_clients(broker: &BrokerView, incident: &IncidentView) -> bool {
 /// Says which partitions the next failure would stop, if there are any.
 fn at_risk(
     PartitionsAtRisk {
-        no_copy_to_spare,
+        no_replica_to_spare,
         one_replica,
     }: PartitionsAtRisk,
 ) -> Option<Text> {
@@ -290,7 +290,8 @@ fn at_risk(
         )
     };
     let parts = [
-        (no_copy_to_spare > 0).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
+        (no_replica_to_spare > 0)
+            .then(|| format!("{} no replica to spare", have(no_replica_to_spare))),
         (one_replica > 0).then(|| format!("{} only one replica", have(one_replica))),
     ];
 

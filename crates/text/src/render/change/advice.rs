@@ -1,7 +1,7 @@
 //! `tanist advise`: the changes that help most, each with its effect, its cost and the command that
 //! proposes it.
 
-use super::plan::{copy_costs, labelled, refusal_text};
+use super::plan::{labelled, reassignment_costs, refusal_text};
 use crate::render::Style;
 use crate::render::answer::impact::impact_lines;
 use crate::render::answer::risks::{LOWER_MIN_ISR, lower_min_isr, risk_text};
@@ -221,9 +221,9 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
             preview,
         } => {
             let costs = if *risk == Risk::Costly {
-                copy_costs(preview)
+                reassignment_costs(preview)
             } else {
-                vec!["copies no data".to_owned()]
+                vec!["moves no data".to_owned()]
             };
             let mut rows: Vec<(&str, Text)> = effect(&advice.problem)
                 .map(|effect| ("effect", effect.into()))
@@ -336,7 +336,8 @@ fn change_risk(problem: &Problem, request: &ChangeRequest, risk: Risk) -> &'stat
             "low: clients reconnect to the new leaders, and an undo takes seconds"
         }
         (_, Risk::Costly) => {
-            "medium: copying uses the network and the disks, and an undo may copy data again"
+            "medium: the reassignment uses the network and the disks, and an undo may move data \
+             again"
         }
         (_, Risk::DataLoss) => "high: records can be lost",
     }
@@ -460,15 +461,15 @@ mod tests {
 
             1. One broker has 210 % of the mean number of leaders.
               effect  the highest load of a broker is then 104 % of the mean (now 210 %)
-              costs   copies no data
+              costs   moves no data
               risk    low: clients reconnect to the new leaders, and an undo takes seconds
               start   tanist change balance --leaders
 
             2. 12 partitions of orders have only one replica. If its broker fails, clients can neither write nor
               read.
               effect  writes with acks=all survive 1 failed broker (now 0)
-              costs   copies 12 GB in about 4 min 6 s, at most 50 MB/s per broker
-              risk    medium: copying uses the network and the disks, and an undo may copy data again
+              costs   moves 12 GB in about 4 min 6 s, at most 50 MB/s per broker
+              risk    medium: the reassignment uses the network and the disks, and an undo may move data again
               start   tanist change replicas orders 3
 
             3. orders refuses writes with acks=all whenever one of its brokers fails or restarts, because all of

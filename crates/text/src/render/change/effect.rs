@@ -36,10 +36,10 @@ pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Styl
             Some(duration_text(took)),
         ),
         (
-            "copied data",
+            "moved data",
             None,
             forecast.bytes.map(bytes_text),
-            effect.copied_bytes.map(bytes_text),
+            effect.moved_bytes.map(bytes_text),
         ),
         (
             "fullest disk",
@@ -163,7 +163,7 @@ mod tests {
             before: measured(210, 120, 58, 2, 1),
             after: measured(104, 190, 60, 3, 4),
             took: Duration::from_millis(251_234),
-            copied_bytes: Some(12_400_000_000),
+            moved_bytes: Some(12_400_000_000),
             worse: vec![
                 Worsening::RefusingWrites,
                 Worsening::UnderReplicated,
@@ -175,7 +175,7 @@ mod tests {
         expect![[r#"
             EFFECT                                    BEFORE             FORECAST           MEASURED
             duration                                  -                  4 min              4 min 11 s
-            copied data                               -                  12 GB              12 GB
+            moved data                               -                  12 GB              12 GB
             fullest disk                              58 %               61 %               60 %
             most leaders on a broker                  210 % of the mean  104 % of the mean  104 % of the mean
             most traffic from producers on a broker   120 % of the mean  -                  190 % of the mean
@@ -188,7 +188,7 @@ mod tests {
             before: Measurement::default(),
             after: Measurement::default(),
             took: Duration::from_millis(310),
-            copied_bytes: None,
+            moved_bytes: None,
             worse: Vec::new(),
         };
         expect![[r#"

@@ -23,7 +23,7 @@ use warnings::warning_text;
 
 pub use refusals::{RefusalParts, refusal_parts};
 
-pub(crate) use cost::{copy_costs, costs};
+pub(crate) use cost::{costs, reassignment_costs};
 pub(crate) use refusals::refusal_text;
 pub(crate) use warnings::{LOWER_LOCAL_RETENTION, safety};
 
@@ -60,8 +60,8 @@ pub(crate) fn difference(
         lines
             .iter()
             .filter(|line| !others.contains(line))
-            // The other lines of a recovery follow from its copies.
-            .filter(|(kind, _)| !is_recovery || *kind == "copies")
+            // The other lines of a recovery follow from its replicas.
+            .filter(|(kind, _)| !is_recovery || *kind == "ranking")
             .map(|(_, line)| (label, line.clone()))
             .collect()
     };
@@ -279,8 +279,8 @@ mod tests {
 
               does    new replica on b3: orders-0..1
                       new replica on b2: orders-2
-              costs   copies 12 GB in about 4 min 6 s, at most 50 MB/s per broker
-                      b3 copies the most: 8.2 GB
+              costs   moves 12 GB in about 4 min 6 s, at most 50 MB/s per broker
+                      b3 transfers the most: 8.2 GB
                       b3 will have the fullest disk: 47 % used, now 40 %
               safety  3 replicas (now 2) in 3 racks (now 2); min.insync.replicas is 2
               undo    tanist change undo chg-31
@@ -335,7 +335,7 @@ mod tests {
 
               does    retention.ms of orders: 86400000 ms (1 d) instead of 604800000 ms (7 d). It decides how
                         long Kafka keeps records.
-              costs   copies no data
+              costs   moves no data
               undo    `tanist change undo CHANGE` restores the setting, but not the records.
               warning Kafka deletes records that the new value no longer keeps. They cannot be restored.
         "#]]
@@ -354,7 +354,7 @@ mod tests {
         let partitions = [("orders".to_owned(), [0, 1, 5].into())].into();
         plan.warnings = vec![
             ChangeWarning::RefusesLargeBatches,
-            ChangeWarning::FewerCopies,
+            ChangeWarning::FewerAcks,
             ChangeWarning::ChangedSince(ChangedSince {
                 partitions,
                 ..ChangedSince::default()
@@ -367,7 +367,7 @@ mod tests {
               does    b1 can get new replicas again. Its old ones do not move back: they have changed since, or
                         the disk of b1 has too little space. To move others there:
                         tanist change balance --replicas
-              costs   copies no data
+              costs   moves no data
               undo    tanist change drain b1
               warning Producers get errors for batches above the new limit. Make sure that all of them send
                         smaller ones.
@@ -419,7 +419,7 @@ mod tests {
 
               does    orders gets 2 more partitions: 5 instead of 3, each with 2 replicas
               leaders newly preferred: b1 for 1 partition, b2 for 1 partition
-              costs   copies no data
+              costs   moves no data
               undo    Not possible: Kafka cannot remove partitions, and Tanist deletes no topics.
               warning If the records have keys, new records of a key can go to another partition than the old
                         ones. Consumers then read them in a different order.
@@ -431,7 +431,7 @@ mod tests {
             Balance the leaders.
 
               does    b2 leads: orders-0..39
-              costs   copies no data
+              costs   moves no data
               safety  2 replicas; min.insync.replicas is 2; the broker with the most leaders has 104 % of the
                         mean, now 200 %
               undo    tanist change undo CHANGE

@@ -13,8 +13,8 @@ use crate::{Text, actions, text};
 use tanist_model::basics::ids::{BrokerId, Offset};
 use tanist_model::change::plan::{ChangePlan, ChangeWarning};
 use tanist_model::change::recovery::{
-    Loss, MissingCopy, PartitionRecovery, RecoveryLoss, RecoveryObstacle, RecoveryScope,
-    SurvivingCopy, Unrecovered,
+    Loss, MissingReplica, PartitionRecovery, RecoveryLoss, RecoveryObstacle, RecoveryScope,
+    SurvivingReplica, Unrecovered,
 };
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::metadata::{
@@ -22,7 +22,7 @@ use tanist_model::kafka::metadata::{
 };
 use tanist_model::operator::query::PartitionProblem;
 
-/// A plan shows the copies of this many partitions. More would push the loss off the screen.
+/// A plan shows the replicas of this many partitions. More would push the loss off the screen.
 const DETAILED_MAX: usize = 5;
 
 pub(crate) const NO_UNDO: &str = "Not possible: all other replicas delete the records that the new \
@@ -50,7 +50,7 @@ pub(crate) fn recovery_lines(
         ("first", vec![start_first(&all)]),
         ("does", election_lines(&all, &names)),
         ("then", result_lines(&all, metadata, &names)),
-        ("copies", copy_lines(&all, &names)),
+        ("ranking", replica_lines(&all, &names)),
         ("missing", missing_lines(&all, &names)),
         ("warning", Vec::from_iter(next_replica_warning(&all))),
         ("warning", transaction_lines(&all, metadata, &names)),
@@ -115,7 +115,7 @@ fn loss_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
         partitions_where(all, names, |recovery| recovery.best.loss == Loss::Unknown)
     {
         lines.push(text!(
-            "Not known for {unknown}: the best copy may lack acknowledged records."
+            "Not known for {unknown}: the best replica may lack acknowledged records."
         ));
     }
 
@@ -138,7 +138,7 @@ fn start_first(all: &[&PartitionRecovery]) -> Text {
     let mut silent: BTreeSet<BrokerId> = BTreeSet::new();
     for recovery in all {
         for (broker, why) in &recovery.missing {
-            if *why == MissingCopy::NoResponse {
+            if *why == MissingReplica::NoResponse {
                 silent.insert(*broker);
             } else if recovery.awaited.contains(broker) || recovery.awaited.is_empty() {
                 awaited.insert(*broker);
@@ -159,19 +159,20 @@ fn start_first(all: &[&PartitionRecovery]) -> Text {
     }
     if !stopped.is_empty() {
         sentences.push(format!(
-            "Start {} first if you can, so that Tanist can compare more copies.",
+            "Start {} first if you can, so that Tanist can compare more replicas.",
             join_and(stopped)
         ));
     }
     if !silent.is_empty() {
         sentences.push(format!(
-            "Check the network and the disks of {}, which may have better copies.",
+            "Check the network and the disks of {}, which may have better replicas.",
             join_and(silent)
         ));
     }
 
     sentences.push(
-        "Replace disks only afterwards: Kafka can elect an empty replica, which erases all copies."
+        "Replace disks only afterwards: Kafka can elect an empty replica, which erases all other \
+         replicas."
             .to_owned(),
     );
     sentences.join(" ").into()
@@ -188,13 +189,16 @@ fn election_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
         .iter()
         .map(|(broker, count)| format!("{broker} for {}", count_text(*count, "partition")));
     let mut lines = vec![text!(
-        "elects the best copy (an unclean election): {}",
+        "elects the best replica (an unclean election): {}",
         join_and(elected)
     )];
 
     for (reason, condition) in [
-        (MissingCopy::Unregistered, "because"),
-        (MissingCopy::DownOrUnregistered, "only if it turns out that"),
+        (MissingReplica::Unregistered, "because"),
+        (
+            MissingReplica::DownOrUnregistered,
+            "only if it turns out that",
+        ),
     ] {
         for (broker, partitions) in missing_replicas(all, names, reason) {
             lines.push(text!(
@@ -231,7 +235,7 @@ fn result_lines(
         ),
     ] {
         if let Some(partitions) = partitions_where(all, names, |recovery| {
-            has_enough_copies(recovery, metadata) == has_enough
+            has_enough_replicas(recovery, metadata) == has_enough
         }) {
             lines.push(text!(
                 "Clients can read {partitions}. Writes with acks=all {result}"
@@ -241,12 +245,12 @@ fn result_lines(
     lines
 }
 
-/// Returns whether the surviving copies reach `min.insync.replicas`, or `None` if that setting is
+/// Returns whether the surviving replicas reach `min.insync.replicas`, or `None` if that setting is
 /// unknown. Kafka never asks for more replicas than a partition has.
-fn has_enough_copies(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> Option<bool> {
+fn has_enough_replicas(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> Option<bool> {
     let min_isr = metadata.topics.get(&recovery.partition.topic)?.min_isr?;
     let needed = usize::from(min_isr).min(recovery.new_order().len());
-    Some(recovery.copies().count() >= needed)
+    Some(recovery.survivors().count() >= needed)
 }
 
 /// Says what elections that Kafka has confirmed have done and lost.
@@ -263,11 +267,11 @@ pub(crate) fn elected_text(recovery: &RecoveryLoss) -> String {
     )
 }
 
-/// Returns the brokers whose copies are unknown for this reason, each with its partitions.
+/// Returns the brokers whose replicas are unknown for this reason, each with its partitions.
 fn missing_replicas(
     all: &[&PartitionRecovery],
     names: &TopicNames,
-    reason: MissingCopy,
+    reason: MissingReplica,
 ) -> Vec<(BrokerId, String)> {
     let mut brokers: BTreeSet<BrokerId> = BTreeSet::new();
     for recovery in all {
@@ -288,35 +292,38 @@ fn missing_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     let mut lines = Vec::new();
     for (reason, state) in [
         (
-            MissingCopy::NoResponse,
+            MissingReplica::NoResponse,
             "does not respond or has a failed disk",
         ),
-        (MissingCopy::Down, "is down"),
-        (MissingCopy::Unregistered, "is not registered"),
-        (MissingCopy::DownOrUnregistered, "is down or not registered"),
+        (MissingReplica::Down, "is down"),
+        (MissingReplica::Unregistered, "is not registered"),
+        (
+            MissingReplica::DownOrUnregistered,
+            "is down or not registered",
+        ),
     ] {
         for (broker, partitions) in missing_replicas(all, names, reason) {
             lines.push(text!(
-                "{broker} {state}, so Tanist cannot compare its copy of {partitions}."
+                "{broker} {state}, so Tanist cannot compare its replica of {partitions}."
             ));
         }
     }
     lines
 }
 
-/// Describes each copy of the first partitions. `all` begins with the worst loss.
-pub(crate) fn copy_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+/// Describes each replica of the first partitions. `all` begins with the worst loss.
+pub(crate) fn replica_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     let mut lines = Vec::new();
     for recovery in all.iter().take(DETAILED_MAX) {
-        let mut copies = vec![format!(
+        let mut replicas = vec![format!(
             "{} is the best and loses {}",
-            copy_text(&recovery.best.copy),
+            replica_text(&recovery.best.replica),
             loss_text(recovery.best.loss)
         )];
         for other in &recovery.others {
-            copies.push(format!(
+            replicas.push(format!(
                 "{} would lose {}",
-                copy_text(&other.copy),
+                replica_text(&other.replica),
                 loss_text(other.loss)
             ));
         }
@@ -324,7 +331,7 @@ pub(crate) fn copy_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<
         lines.push(text!(
             "{}: {}",
             names.partition(&recovery.partition),
-            join_sentences(copies)
+            join_sentences(replicas)
         ));
     }
 
@@ -338,14 +345,14 @@ pub(crate) fn copy_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<
     lines
 }
 
-fn copy_text(copy: &SurvivingCopy) -> String {
-    let epoch = match copy.last_epoch {
+fn replica_text(replica: &SurvivingReplica) -> String {
+    let epoch = match replica.last_epoch {
         Some(epoch) => format!("epoch {}", epoch.0),
         None => "empty".to_owned(),
     };
     format!(
         "{} ({epoch}, log end offset {})",
-        copy.broker, copy.log_end_offset
+        replica.broker, replica.log_end_offset
     )
 }
 
@@ -358,7 +365,7 @@ fn next_replica_warning(all: &[&PartitionRecovery]) -> Option<Text> {
         } else if recovery
             .missing
             .values()
-            .any(|why| *why == MissingCopy::NoResponse)
+            .any(|why| *why == MissingReplica::NoResponse)
         {
             losses.push(Loss::Unknown);
         }
@@ -370,14 +377,14 @@ fn next_replica_warning(all: &[&PartitionRecovery]) -> Option<Text> {
         count => format!(" if it happens to {count} partitions"),
     };
     Some(text!(
-        "If the best copy fails just before the election, Kafka elects the next replica. That \
+        "If the best replica fails just before the election, Kafka elects the next replica. That \
          loses {}{extent}. Tanist then stops and pages you.",
         loss_text(Loss::total(losses.into_iter()))
     ))
 }
 
 fn first_open_transaction(recovery: &PartitionRecovery) -> Option<Offset> {
-    let open = recovery.best.copy.open_transactions.as_ref()?;
+    let open = recovery.best.replica.open_transactions.as_ref()?;
     open.first().copied()
 }
 
@@ -402,7 +409,7 @@ fn transaction_lines(
     }
 
     if let Some(unknown) = partitions_where(all, names, |recovery| {
-        recovery.best.copy.open_transactions.is_none()
+        recovery.best.replica.open_transactions.is_none()
     }) {
         lines.push(text!(
             "It is not known whether transactions are open in {unknown}. They can block consumers \
@@ -481,33 +488,33 @@ pub(crate) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
     for (obstacle, partitions) in unrecovered {
         let partitions = named_partitions(partitions);
         lines.push(match obstacle {
-            RecoveryObstacle::NoCopy => text!(
+            RecoveryObstacle::NoReplica => text!(
                 "No replica of {partitions} responds. Start a broker that has one, with its old \
                  disks: see `{}`.",
                 actions::partitions(Some(PartitionProblem::Offline))
             ),
             RecoveryObstacle::EpochsDenied => text!(
                 "Tanist may not read the leader epochs of {partitions}, so it cannot tell which \
-                 copy is the best. {}",
+                 replica is the best. {}",
                 recovery_right_hint()
             ),
             RecoveryObstacle::NotReadYet(broker) => text!(
-                "Tanist has not read the copy of {partitions} on {broker} yet. Try again in a few \
-                 seconds. If this lasts, restart {broker}."
+                "Tanist has not read the replica of {partitions} on {broker} yet. Try again in a \
+                 few seconds. If this lasts, restart {broker}."
             ),
             RecoveryObstacle::FencedButRunning(broker) => text!(
-                "{broker} runs and may have the best copy of {partitions}, but Kafka has fenced \
+                "{broker} runs and may have the best replica of {partitions}, but Kafka has fenced \
                  it. {}",
                 repair_or_recover(&[*broker].into())
             ),
-            RecoveryObstacle::BestCopyIsBeingAdded => text!(
-                "A reassignment is still adding the best copy of {partitions}, so Tanist does not \
-                 elect it. Do not cancel the reassignment, because Kafka then deletes this copy. \
-                 Start the other replicas with their old disks: see `{}`.",
+            RecoveryObstacle::BestReplicaIsBeingAdded => text!(
+                "A reassignment is still adding the best replica of {partitions}, so Tanist does \
+                 not elect it. Do not cancel the reassignment, because Kafka then deletes this \
+                 replica. Start the other replicas with their old disks: see `{}`.",
                 actions::partitions(Some(PartitionProblem::Offline))
             ),
             RecoveryObstacle::Cordoned => text!(
-                "A broker of {partitions} is cordoned, so Kafka refuses to put the best copy \
+                "A broker of {partitions} is cordoned, so Kafka refuses to put the best replica \
                  first. Remove its setting cordoned.log.dirs, or unregister it if it is gone for \
                  good."
             ),
@@ -520,13 +527,13 @@ pub(crate) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
     lines
 }
 
-/// Says who leads instead of the best copies.
+/// Says who leads instead of the best replicas.
 pub(crate) fn other_replica_elected(
     partitions: &NamedPartitions,
     leaders: &BTreeSet<BrokerId>,
 ) -> Text {
     text!(
-        "Kafka has elected {} for {} instead of the best copy, so more records may be lost than \
+        "Kafka has elected {} for {} instead of the best replica, so more records may be lost than \
          planned.",
         join_and(leaders),
         named_partitions(partitions)
@@ -536,8 +543,8 @@ pub(crate) fn other_replica_elected(
 /// Says how to save what is left after Kafka has elected another replica than the best one.
 pub(crate) fn after_other_replica(request: &ChangeRequest) -> Vec<Text> {
     vec![
-        "If the broker with the best copy is down, keep it stopped until you have copied its log \
-         directories. When it starts, it deletes the records that the new leader lacks."
+        "If the broker with the best replica is down, keep it stopped until you have copied its \
+         log directories. When it starts, it deletes the records that the new leader lacks."
             .into(),
         "The election cannot be undone. Tell the owners of these topics.".into(),
         text!(
@@ -573,7 +580,7 @@ mod tests {
     use tanist_model::basics::ids::{ChangeId, IncidentId, LeaderEpoch, PartitionId};
     use tanist_model::basics::risk::Risk;
     use tanist_model::change::plan::{ChangePreview, ChangeStep};
-    use tanist_model::change::recovery::ElectableCopy;
+    use tanist_model::change::recovery::ElectableReplica;
     use tanist_model::change::refusal::ChangeRefusal;
     use tanist_model::fixture::ORDERS;
     use tanist_model::kafka::metadata::Topic;
@@ -582,8 +589,8 @@ mod tests {
         scope: RecoveryScope::All,
     };
 
-    fn copy(broker: i32, log_end_offset: u64, loss: Loss) -> ElectableCopy {
-        let copy = SurvivingCopy {
+    fn replica(broker: i32, log_end_offset: u64, loss: Loss) -> ElectableReplica {
+        let replica = SurvivingReplica {
             broker: BrokerId(broker),
             last_epoch: Some(LeaderEpoch(1)),
             last_epoch_start: Offset(0),
@@ -591,11 +598,11 @@ mod tests {
             high_watermark: Offset(log_end_offset),
             open_transactions: Some(Vec::new()),
         };
-        ElectableCopy { copy, loss }
+        ElectableReplica { replica, loss }
     }
 
-    /// b1 is gone, and b3 has a better copy than b2.
-    fn recovery(number: i32, loss: Loss, b1: MissingCopy) -> PartitionRecovery {
+    /// b1 is gone, and b3 has a better replica than b2.
+    fn recovery(number: i32, loss: Loss, b1: MissingReplica) -> PartitionRecovery {
         PartitionRecovery {
             partition: PartitionId {
                 topic: ORDERS,
@@ -604,8 +611,8 @@ mod tests {
             leader_epoch: LeaderEpoch(2),
             replicas: [1, 2, 3].map(BrokerId).into(),
             awaited: [BrokerId(1)].into(),
-            best: copy(3, 5000, loss),
-            others: vec![copy(2, 1000, Loss::AtLeast(4000 + loss.known_records()))],
+            best: replica(3, 5000, loss),
+            others: vec![replica(2, 1000, Loss::AtLeast(4000 + loss.known_records()))],
             missing: [(BrokerId(1), b1)].into(),
         }
     }
@@ -645,12 +652,12 @@ mod tests {
     }
 
     #[test]
-    fn plan_with_too_few_copies_says_that_writes_stay_refused() {
-        let mut alone = recovery(0, Loss::AtLeast(7), MissingCopy::Down);
+    fn plan_with_too_few_replicas_says_that_writes_stay_refused() {
+        let mut alone = recovery(0, Loss::AtLeast(7), MissingReplica::Down);
         assert!(!shown("orders", vec![alone.clone()]).contains("stay refused"));
 
         alone.others.clear();
-        alone.missing.insert(BrokerId(2), MissingCopy::Down);
+        alone.missing.insert(BrokerId(2), MissingReplica::Down);
         assert_eq!(
             elected_text(&RecoveryLoss::of(&[&alone]).unwrap()),
             "an unclean election of b3 for 1 partition lost at least 7 records"
@@ -663,7 +670,7 @@ mod tests {
     fn plan_begins_with_the_loss_and_offers_no_undo() {
         let text = shown(
             "orders",
-            vec![recovery(0, Loss::Nothing, MissingCopy::Down)],
+            vec![recovery(0, Loss::Nothing, MissingReplica::Down)],
         );
         assert!(!text.contains("change undo"), "{text}");
         expect![[r#"
@@ -673,14 +680,14 @@ mod tests {
                         has lost power.
               first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
                         recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
-                        erases all copies.
-              does    elects the best copy (an unclean election): b3 for 1 partition
+                        erases all other replicas.
+              does    elects the best replica (an unclean election): b3 for 1 partition
               then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
                         in sync.
-              copies  orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
+              ranking orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
                         1000) would lose at least 4000 records
-              missing b1 is down, so Tanist cannot compare its copy of orders-0.
-              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+              missing b1 is down, so Tanist cannot compare its replica of orders-0.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
                         at least 4000 records. Tanist then stops and pages you.
               undo    Not possible: all other replicas delete the records that the new leader lacks, also those
                         that return later.
@@ -689,23 +696,23 @@ mod tests {
 
     #[test]
     fn plan_names_removals_transactions_and_group_offsets() {
-        let mut open = recovery(0, Loss::AtLeast(1), MissingCopy::Unregistered);
-        open.best.copy.open_transactions = Some(vec![Offset(4900)]);
+        let mut open = recovery(0, Loss::AtLeast(1), MissingReplica::Unregistered);
+        open.best.replica.open_transactions = Some(vec![Offset(4900)]);
         expect![[r#"
             Recover all partitions without a leader.
 
               loses   At least 1 acknowledged record of orders-0.
               first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
                         recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
-                        erases all copies.
-              does    elects the best copy (an unclean election): b3 for 1 partition
+                        erases all other replicas.
+              does    elects the best replica (an unclean election): b3 for 1 partition
                       removes the replica on b1 from orders-0, because b1 is not registered
               then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
                         in sync.
-              copies  orders-0: b3 (epoch 1, log end offset 5000) is the best and loses at least 1 record; b2 (epoch 1,
+              ranking orders-0: b3 (epoch 1, log end offset 5000) is the best and loses at least 1 record; b2 (epoch 1,
                         log end offset 1000) would lose at least 4001 records
-              missing b1 is not registered, so Tanist cannot compare its copy of orders-0.
-              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+              missing b1 is not registered, so Tanist cannot compare its replica of orders-0.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
                         at least 4001 records. Tanist then stops and pages you.
                       Transactions are open in orders-0. If the end of one is lost, consumers with
                         read_committed stop there until you abort it. An abort drops its records, even if the
@@ -718,24 +725,24 @@ mod tests {
                         that return later.
         "#]].assert_eq(&shown("orders", vec![open]));
 
-        let mut unknown = recovery(0, Loss::Unknown, MissingCopy::DownOrUnregistered);
-        unknown.best.copy.open_transactions = None;
+        let mut unknown = recovery(0, Loss::Unknown, MissingReplica::DownOrUnregistered);
+        unknown.best.replica.open_transactions = None;
         expect![[r#"
             Recover all partitions without a leader.
 
-              loses   Not known for __consumer_offsets-0: the best copy may lack acknowledged records.
+              loses   Not known for __consumer_offsets-0: the best replica may lack acknowledged records.
               first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
                         recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
-                        erases all copies.
-              does    elects the best copy (an unclean election): b3 for 1 partition
+                        erases all other replicas.
+              does    elects the best replica (an unclean election): b3 for 1 partition
                       removes the replica on b1 from __consumer_offsets-0, only if it turns out that b1 is not
                         registered
               then    Clients can read __consumer_offsets-0. Writes with acks=all work again as soon as enough
                         replicas are in sync.
-              copies  __consumer_offsets-0: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number
+              ranking __consumer_offsets-0: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number
                         of records; b2 (epoch 1, log end offset 1000) would lose at least 4000 records
-              missing b1 is down or not registered, so Tanist cannot compare its copy of __consumer_offsets-0.
-              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+              missing b1 is down or not registered, so Tanist cannot compare its replica of __consumer_offsets-0.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
                         at least 4000 records. Tanist then stops and pages you.
                       It is not known whether transactions are open in __consumer_offsets-0. They can block
                         consumers with read_committed.
@@ -756,27 +763,27 @@ mod tests {
                 900 => Loss::AtLeast(500),
                 _ => Loss::Nothing,
             };
-            recovery(number, loss, MissingCopy::Down)
+            recovery(number, loss, MissingReplica::Down)
         });
 
         let text = shown("orders", partitions.collect());
         assert!(text.lines().count() <= 40, "{text}");
-        assert!(text.contains("copies  orders-900:"), "{text}");
+        assert!(text.contains("ranking orders-900:"), "{text}");
         expect![[r#"
             Recover all partitions without a leader.
 
               loses   At least 520 acknowledged records of 2 partitions (orders-800, orders-900).
-                      Not known for orders-700: the best copy may lack acknowledged records.
+                      Not known for orders-700: the best replica may lack acknowledged records.
                       Nothing of 997 partitions (orders-0..699, orders-701..799, orders-801..899,
                         orders-901..999) that was acknowledged with acks=all, unless the new leader's machine
                         has lost power.
               first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
                         recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
-                        erases all copies.
-              does    elects the best copy (an unclean election): b3 for 1000 partitions
+                        erases all other replicas.
+              does    elects the best replica (an unclean election): b3 for 1000 partitions
               then    Clients can read 1000 partitions (orders-0..999). Writes with acks=all work again as soon
                         as enough replicas are in sync.
-              copies  orders-900: b3 (epoch 1, log end offset 5000) is the best and loses at least 500 records; b2
+              ranking orders-900: b3 (epoch 1, log end offset 5000) is the best and loses at least 500 records; b2
                         (epoch 1, log end offset 1000) would lose at least 4500 records
                       orders-800: b3 (epoch 1, log end offset 5000) is the best and loses at least 20 records; b2
                         (epoch 1, log end offset 1000) would lose at least 4020 records
@@ -787,8 +794,8 @@ mod tests {
                       orders-1: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
                         1000) would lose at least 4000 records
                       and 995 more partitions; the largest known losses come first (all of them: -o json)
-              missing b1 is down, so Tanist cannot compare its copy of 1000 partitions (orders-0..999).
-              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+              missing b1 is down, so Tanist cannot compare its replica of 1000 partitions (orders-0..999).
+              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
                         at least 4000520 records if it happens to 1000 partitions. Tanist then stops and pages
                         you.
               undo    Not possible: all other replicas delete the records that the new leader lacks, also those
@@ -800,10 +807,10 @@ mod tests {
     fn each_obstacle_says_what_to_do() {
         let partitions: NamedPartitions = [("orders".to_owned(), [0].into())].into();
         let texts = [
-            RecoveryObstacle::NoCopy,
+            RecoveryObstacle::NoReplica,
             RecoveryObstacle::EpochsDenied,
             RecoveryObstacle::NotReadYet(BrokerId(3)),
-            RecoveryObstacle::BestCopyIsBeingAdded,
+            RecoveryObstacle::BestReplicaIsBeingAdded,
             RecoveryObstacle::PlanIsFull,
         ]
         .map(|obstacle| {
@@ -812,14 +819,14 @@ mod tests {
         });
         expect![[r#"
             No replica of orders-0 responds. Start a broker that has one, with its old disks: see `tanist partitions --offline`.
-            Tanist may not read the leader epochs of orders-0, so it cannot tell which copy is the best. Give Tanist's Kafka user the right Read on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
-            Tanist has not read the copy of orders-0 on b3 yet. Try again in a few seconds. If this lasts, restart b3.
-            A reassignment is still adding the best copy of orders-0, so Tanist does not elect it. Do not cancel the reassignment, because Kafka then deletes this copy. Start the other replicas with their old disks: see `tanist partitions --offline`.
+            Tanist may not read the leader epochs of orders-0, so it cannot tell which replica is the best. Give Tanist's Kafka user the right Read on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
+            Tanist has not read the replica of orders-0 on b3 yet. Try again in a few seconds. If this lasts, restart b3.
+            A reassignment is still adding the best replica of orders-0, so Tanist does not elect it. Do not cancel the reassignment, because Kafka then deletes this replica. Start the other replicas with their old disks: see `tanist partitions --offline`.
             This plan has no room for orders-0. Request the recovery again when it is done."#]].assert_eq(&texts.join("\n"));
     }
 
     #[test]
-    fn page_about_another_leader_protects_the_best_copy() {
+    fn page_about_another_leader_protects_the_best_replica() {
         let why = ChangeRefusal::OtherReplicaElected {
             partitions: [("orders".to_owned(), [0].into())].into(),
             leaders: [BrokerId(2)].into(),
@@ -829,8 +836,8 @@ mod tests {
         let alert = stopped_change(ChangeId(IncidentId(31)), &status, &RECOVER_ALL, None);
         let lines = std::iter::once(alert.title).chain(alert.details);
         expect![[r#"
-            chg-31 has stopped: Kafka has elected b2 for orders-0 instead of the best copy, so more records may be lost than planned.
-            If the broker with the best copy is down, keep it stopped until you have copied its log directories. When it starts, it deletes the records that the new leader lacks.
+            chg-31 has stopped: Kafka has elected b2 for orders-0 instead of the best replica, so more records may be lost than planned.
+            If the broker with the best replica is down, keep it stopped until you have copied its log directories. When it starts, it deletes the records that the new leader lacks.
             The election cannot be undone. Tell the owners of these topics.
             If other partitions still have no leader: tanist recover --all
             Details: tanist change show chg-31"#]].assert_eq(&Text::join(lines, "\n").plain());

@@ -216,7 +216,7 @@ fn name(id: Option<ChangeId>) -> String {
     id.map_or_else(|| "preview".to_owned(), |id| id.to_string())
 }
 
-/// Says how far a change is: "is running; 3 of 12 partitions are copied".
+/// Says how far a change is: "is running; 3 of 12 partitions are reassigned".
 pub fn change_status(change: &ChangeSummary) -> Text {
     text!(
         "{}{}",
@@ -226,13 +226,13 @@ pub fn change_status(change: &ChangeSummary) -> Text {
 }
 
 fn progress(change: &ChangeSummary) -> Text {
-    let copied = change.copying.map(|(left, total)| {
+    let reassigned = change.reassigning.map(|(left, total)| {
         format!(
-            "; {} of {total} partitions are copied",
+            "; {} of {total} partitions are reassigned",
             total - left.min(total)
         )
     });
-    let copied = copied.unwrap_or_default();
+    let reassigned = reassigned.unwrap_or_default();
     let slower = change
         .throttle_bytes_per_s
         .map_or_else(String::new, |rate| {
@@ -242,13 +242,13 @@ fn progress(change: &ChangeSummary) -> Text {
             )
         });
 
-    let copies_on: Text = match &change.waits {
+    let still_reassigning: Text = match &change.waits {
         None => "".into(),
         Some(ChangeWait::ObserveOnly) => {
-            ", but copying continues, because Tanist only observes".into()
+            ", but the reassignment continues, because Tanist only observes".into()
         }
         Some(_) => text!(
-            ", but copying continues until somebody runs `{}`",
+            ", but the reassignment continues until somebody runs `{}`",
             actions::resume()
         ),
     };
@@ -267,15 +267,18 @@ fn progress(change: &ChangeSummary) -> Text {
                 .map(|left| format!(", about {left} left"))
                 .unwrap_or_default();
             match &change.waits {
-                None => text!("is running{copied}{left}{slower}"),
+                None => text!("is running{reassigned}{left}{slower}"),
                 Some(ChangeWait::ObserveOnly) => {
-                    text!("waits, because Tanist only observes{copied}")
+                    text!("waits, because Tanist only observes{reassigned}")
                 }
                 Some(ChangeWait::TanistPaused) => {
-                    text!("waits until somebody runs `{}`{copied}", actions::resume())
+                    text!(
+                        "waits until somebody runs `{}`{reassigned}",
+                        actions::resume()
+                    )
                 }
                 Some(ChangeWait::RecentFailure(brokers)) => text!(
-                    "takes its next step {} after the failure of {}{copied}",
+                    "takes its next step {} after the failure of {}{reassigned}",
                     duration_text(WAIT_AFTER_FAILURE),
                     join_and(brokers)
                 ),
@@ -288,7 +291,7 @@ fn progress(change: &ChangeSummary) -> Text {
                 }
                 Some(ChangeWait::Held(why)) => {
                     text!(
-                        "waits: {}{copied}",
+                        "waits: {}{reassigned}",
                         sentences::inaction(why, &TopicNames::default())
                     )
                 }
@@ -296,10 +299,10 @@ fn progress(change: &ChangeSummary) -> Text {
         }
         ChangeStatus::Paused { by, reason } => {
             text!(
-                "is paused by {} ({}){}{copied}",
+                "is paused by {} ({}){}{reassigned}",
                 escape(&by.0),
                 quoted(reason),
-                copies_on
+                still_reassigning
             )
         }
         ChangeStatus::Done => "is done".into(),
@@ -308,7 +311,7 @@ fn progress(change: &ChangeSummary) -> Text {
                 "was rejected by {} ({}){}",
                 escape(&by.0),
                 quoted(reason),
-                copies_on
+                still_reassigning
             )
         }
         ChangeStatus::Expired => {
@@ -393,7 +396,10 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
         }
         ChangeStatus::Running => vec![
             text!("Progress: {}", actions::show_change(id)),
-            text!("Stop copying for a while: {}", actions::pause_change(id)),
+            text!(
+                "Stop the reassignment for a while: {}",
+                actions::pause_change(id)
+            ),
             end(),
         ],
         ChangeStatus::Paused { .. } => {
@@ -457,7 +463,7 @@ pub fn change_record(record: &ChangeRecord) -> Text {
         } => text!(
             "{} let the change move leaders although {}{}",
             escape(&by.0),
-            sentences::copy_obstacle(followers),
+            sentences::election_obstacle(followers),
             reason_suffix(reason.as_ref())
         ),
         ChangeRecord::Approved {
@@ -547,7 +553,7 @@ mod tests {
         let summary = ChangeSummary {
             status,
             seconds_left: Some(60),
-            copying: Some((9, 12)),
+            reassigning: Some((9, 12)),
             waits,
             ..ChangeSummary::sample(request)
         };
@@ -573,23 +579,23 @@ mod tests {
             view(paused, Some(ChangeWait::TanistPaused)),
         ];
         expect![[r#"
-            chg-31, requested by ada, is running; 3 of 12 partitions are copied, about 1 min left
+            chg-31, requested by ada, is running; 3 of 12 partitions are reassigned, about 1 min left
 
             Balance the replicas.
 
-              costs   copies no data
+              costs   moves no data
               undo    tanist change undo chg-31
 
             Progress: tanist change show chg-31
-            Stop copying for a while: tanist change pause chg-31 --reason TEXT
+            Stop the reassignment for a while: tanist change pause chg-31 --reason TEXT
             End it: tanist reject chg-31 --reason TEXT
 
-            chg-31, requested by ada, is paused by ada ("too slow"), but copying continues until somebody runs
-              `tanist resume`; 3 of 12 partitions are copied
+            chg-31, requested by ada, is paused by ada ("too slow"), but the reassignment continues until somebody runs
+              `tanist resume`; 3 of 12 partitions are reassigned
 
             Balance the replicas.
 
-              costs   copies no data
+              costs   moves no data
               undo    tanist change undo chg-31
 
             Continue: tanist change resume chg-31

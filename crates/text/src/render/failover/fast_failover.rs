@@ -49,7 +49,7 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
             "transaction coordinators would load __transaction_state again, which takes even longer"
         }
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
-        NoFastFailover::OnlyOtherCopy => {
+        NoFastFailover::OnlyOtherReplica => {
             "the broker may only be pausing, and a single in-sync replica would be left"
         }
         NoFastFailover::MayOnlyPause => {

@@ -108,7 +108,7 @@ pub fn leader_moves_description(plan: &Plan, metadata: &ClusterMetadata) -> Vec<
         .collect()
 }
 
-/// Returns what a change copies, and how safe partitions are afterwards. These sentences contain no
+/// Returns what a change moves, and how safe partitions are afterwards. These sentences contain no
 /// names, so the model gets them with and without house rules.
 pub fn change_figures(plan: &ChangePlan, metadata: Option<&ClusterMetadata>) -> Vec<String> {
     let mut lines = vec![format!("Costs: {}.", costs(plan).join("; "))];

@@ -561,7 +561,7 @@ mod tests {
             S2 b3 is 48000 records behind.
             The instructions that this version of Tanist sends with it:
             You are an experienced Kafka engineer, and check a plan of Tanist, a failover controller. Its nodes n1, n2 and n3 watch the brokers b1, b2 and so on. The statements say what they have measured.
-            If the plan chooses leaders: a good one works, is in sync, has little lag, has been stable and is not in a rack in which several brokers are failing. An in-sync replica has all records that were acknowledged with acks=all, so its lag can only cost those with acks=1. The score only measures late responses, load and racks, from 0 (best) upwards, and rises as the plan gives a broker more partitions. A failover does not wait to learn why a broker is unreachable. Leaders move without copying data, and can move back in seconds.
+            If the plan chooses leaders: a good one works, is in sync, has little lag, has been stable and is not in a rack in which several brokers are failing. An in-sync replica has all records that were acknowledged with acks=all, so its lag can only cost those with acks=1. The score only measures late responses, load and racks, from 0 (best) upwards, and rises as the plan gives a broker more partitions. A failover does not wait to learn why a broker is unreachable. Leaders move without moving data, and can move back in seconds.
             Answer with one JSON object that has these fields:
             assessment: two to four short sentences of your own: why to act or not, why this choice is good or bad, and which risk remains.
             because: a list of up to three statements that matter most, such as ["S1"].

@@ -62,7 +62,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     }
 
     sections.push((
-        "# Optional: only `tanist recover` needs this, to compare the copies of a partition.\n\
+        "# Optional: only `tanist recover` needs this, to compare the replicas of a partition.\n\
          # It also allows this user to read all records of these topics. Tanist reads none.\n",
         on_topics(&["Read"]),
     ));
@@ -108,7 +108,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     text
 }
 
-/// Says how to grant the right without which `tanist recover` cannot compare copies.
+/// Says how to grant the right without which `tanist recover` cannot compare replicas.
 pub fn recovery_right_hint() -> Text {
     text!(
         "Give Tanist's Kafka user the right Read on the topics, which also allows reading their \
@@ -311,7 +311,7 @@ mod tests {
               --add --allow-principal User:tanist --topic 'it'\''s' --operation Alter --operation AlterConfigs
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic audit- --resource-pattern-type prefixed --operation Alter --operation AlterConfigs
-            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # Optional: only `tanist recover` needs this, to compare the replicas of a partition.
             # It also allows this user to read all records of these topics. Tanist reads none.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic 'it'\''s' --operation Read
@@ -347,7 +347,7 @@ mod tests {
                     operations: [Alter, AlterConfigs]
                   - resource: { type: topic, name: "audit-", patternType: prefix }
                     operations: [Alter, AlterConfigs]
-            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # Optional: only `tanist recover` needs this, to compare the replicas of a partition.
             # It also allows this user to read all records of these topics. Tanist reads none.
                   - resource: { type: topic, name: "it's", patternType: literal }
                     operations: [Read]
@@ -371,7 +371,7 @@ mod tests {
             # Recommended: Tanist then also shows consumer lag.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --group '*' --operation Describe
-            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # Optional: only `tanist recover` needs this, to compare the replicas of a partition.
             # It also allows this user to read all records of these topics. Tanist reads none.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation Read
@@ -397,7 +397,7 @@ mod tests {
             # Recommended: Tanist then also shows consumer lag.
                   - resource: { type: group, name: "*", patternType: literal }
                     operations: [Describe]
-            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # Optional: only `tanist recover` needs this, to compare the replicas of a partition.
             # It also allows this user to read all records of these topics. Tanist reads none.
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [Read]
@@ -415,7 +415,7 @@ mod tests {
               --add --allow-principal User:tanist --cluster --operation Create --operation AlterConfigs
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation Alter --operation AlterConfigs
-            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # Optional: only `tanist recover` needs this, to compare the replicas of a partition.
             # It also allows this user to read all records of these topics. Tanist reads none.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation Read
@@ -446,7 +446,7 @@ mod tests {
                     operations: [Create, AlterConfigs]
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [Alter, AlterConfigs]
-            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # Optional: only `tanist recover` needs this, to compare the replicas of a partition.
             # It also allows this user to read all records of these topics. Tanist reads none.
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [Read]

@@ -76,10 +76,10 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::Maintenance => "it was in maintenance",
         Ineligible::Cordoned => "its log directories were cordoned",
         Ineligible::FollowerStalled => {
-            "an election would have restarted the wait for a follower that did not copy"
+            "an election would have restarted the wait for a follower that did not fetch"
         }
         Ineligible::FollowerThrottled => {
-            "a replication throttle would have kept a follower from copying after an election"
+            "a replication throttle would have kept a follower from fetching after an election"
         }
         Ineligible::Reassigning => "a reassignment of the partition was in progress",
         Ineligible::StaleMetadata => "the metadata of the partition was too old",

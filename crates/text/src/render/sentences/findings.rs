@@ -25,9 +25,9 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         FindingKind::BrokerUnresponsive => format!("{broker} did not respond"),
         FindingKind::ClientListenerUnreachable => format!("clients could not connect to {broker}"),
         FindingKind::DiskStalled => format!("the disk of {broker} hung"),
-        FindingKind::FollowersCutOff => format!("other brokers did not copy from {broker}"),
+        FindingKind::FollowersCutOff => format!("other brokers did not fetch from {broker}"),
         FindingKind::WritesStuck => format!("writes to {broker} were stuck"),
-        FindingKind::SlowFollower => format!("{broker} did not copy from other brokers"),
+        FindingKind::SlowFollower => format!("{broker} did not fetch from other brokers"),
         FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),
         FindingKind::UnregisteredButRunning => {
             format!("{broker} ran but was not registered with Kafka")
@@ -79,13 +79,13 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
             format!("the trial of {broker} has no result, because it does not lead that partition")
         }
         Transition::TrialFailed => {
-            format!("{broker} has failed its trial: its followers did not all copy a new record")
+            format!("{broker} has failed its trial: its followers did not all fetch a new record")
         }
-        Transition::Cleared(Proof::FollowersCopied) => {
-            format!("{broker} may lead: its followers copy new records")
+        Transition::Cleared(Proof::FollowersFetched) => {
+            format!("{broker} may lead: its followers fetch new records")
         }
-        Transition::Cleared(Proof::NothingToCopy) => {
-            format!("{broker} may lead: its trial had no records to copy")
+        Transition::Cleared(Proof::NothingToFetch) => {
+            format!("{broker} may lead: its trial had no records to replicate")
         }
         Transition::Cleared(Proof::PersonAgrees(by)) => {
             format!("{broker} may lead: {} says that it works", escape(&by.0))
@@ -156,7 +156,7 @@ pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
             "it responds and reaches the controllers, but none of its logs grows"
         }
         FindingKind::FollowersCutOff if is_certain => {
-            "its high watermarks stand still, and its followers do copy from other leaders"
+            "its high watermarks stand still, and its followers do fetch from other leaders"
         }
         FindingKind::FollowersCutOff => {
             "its high watermarks stand still, and no other traffic shows whether its followers work"

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use tanist_model::audit::record::{PauseFile, UnfitToLead};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::decision::{Inaction, NoPlan, RestoreObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ROUND_TRIP_MAX;
 use tanist_model::failover::plan::Ineligible;
 use tanist_model::failover::plan::Purpose;
+use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 
 use super::candidates::ineligible;
@@ -119,7 +119,7 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
                  `tanist failback {broker}`"
             )
         }
-        Objection::CannotCopy(followers) => blocking_followers(followers),
+        Objection::WouldStallOrTruncate(followers) => blocking_followers(followers),
         Objection::Suspected(broker) => {
             format!("{broker} has failed as a leader, and nothing has shown that it is repaired")
         }
@@ -274,8 +274,8 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             "the broker must first be healthy for a while".into()
         }
         Inaction::NoPlan(NoPlan::Slow) => "the broker is too slow to lead again".into(),
-        Inaction::NoPlan(NoPlan::NotCopied) => {
-            "the other brokers do not copy from the broker, so it must not lead: see the alert"
+        Inaction::NoPlan(NoPlan::NotReplicated) => {
+            "the other brokers do not fetch from the broker, so it must not lead: see the alert"
                 .into()
         }
         Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
@@ -290,7 +290,8 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         }
         Inaction::ReplicasBehind => {
             text!(
-                "other replicas have fallen behind, and copying could be the reason: see `{}`",
+                "other replicas have fallen behind, and the reassignment could be the reason: see \
+                 `{}`",
                 actions::risks()
             )
         }
@@ -371,37 +372,37 @@ pub(in crate::render) fn brokers_too_slow() -> String {
     )
 }
 
-/// What becomes of a number of uncopied records while its plan waits.
+/// What becomes of a number of unreplicated records while its plan waits.
 pub(in crate::render) const GAP_GROWS: &str =
-    "grows while producers write more than the followers copy";
+    "grows while producers write more than the followers replicate";
 
 /// Says why new leaders would do harm, and what helps. Has no final full stop.
 pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> String {
     let brokers = join_and(&followers.brokers);
     let advice = match followers.cause {
-        CopyObstacle::Throttle => "raise or remove that throttle".to_owned(),
-        CopyObstacle::Finding(_) | CopyObstacle::Stalled => format!("repair {brokers}"),
-        CopyObstacle::Gap | CopyObstacle::UnreadLeader => {
+        ElectionObstacle::Throttle => "raise or remove that throttle".to_owned(),
+        ElectionObstacle::Finding(_) | ElectionObstacle::Stalled => format!("repair {brokers}"),
+        ElectionObstacle::Gap | ElectionObstacle::UnreadLeader => {
             return format!(
                 "an election could delete acks=1 records, because {}",
-                copy_obstacle(followers)
+                election_obstacle(followers)
             );
         }
-        CopyObstacle::LeaderLacksMetadata => {
+        ElectionObstacle::LeaderLacksMetadata => {
             return format!(
                 "after an election, acks=1 records could be lost and acks=all writes could stop, \
                  because {}: check the disks, and the connections to Kafka's controllers",
-                copy_obstacle(followers)
+                election_obstacle(followers)
             );
         }
-        CopyObstacle::LeftIsrs => {
+        ElectionObstacle::LeftIsrs => {
             format!("an election helps only while clients cannot use {brokers}")
         }
     };
 
     format!(
         "after an election, acks=all writes could stop, because {}: {advice}",
-        copy_obstacle(followers)
+        election_obstacle(followers)
     )
 }
 
@@ -409,15 +410,15 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
 /// can delete many more records than the plan has counted.
 pub(in crate::render) fn reason_for_approval(followers: &BlockingFollowers) -> String {
     let reason = blocking_followers(followers);
-    if followers.cause == CopyObstacle::Gap {
+    if followers.cause == ElectionObstacle::Gap {
         format!("{reason}. That number is from the time of the plan, and {GAP_GROWS}")
     } else {
         reason
     }
 }
 
-/// Says why followers cannot copy.
-pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String {
+/// Says why followers cannot fetch.
+pub(in crate::render) fn election_obstacle(followers: &BlockingFollowers) -> String {
     let brokers = join_and(&followers.brokers);
     let does = if followers.brokers.len() == 1 {
         "does"
@@ -426,29 +427,31 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
     };
 
     match followers.cause {
-        CopyObstacle::Throttle => {
+        ElectionObstacle::Throttle => {
             format!(
                 "follower.replication.throttled.rate of {brokers} is below the traffic, or the traffic is not measured yet"
             )
         }
-        CopyObstacle::Finding(kind) => join_and(
+        ElectionObstacle::Finding(kind) => join_and(
             followers
                 .brokers
                 .iter()
                 .map(|broker| problem(kind, *broker)),
         ),
-        CopyObstacle::Gap => {
+        ElectionObstacle::Gap => {
             let records = count_text(followers.records.unwrap_or_default(), "record");
             format!("{brokers} had fallen behind by {records}")
         }
-        CopyObstacle::UnreadLeader => {
+        ElectionObstacle::UnreadLeader => {
             format!("Tanist cannot read the log end offsets of {brokers}")
         }
-        CopyObstacle::LeaderLacksMetadata => {
+        ElectionObstacle::LeaderLacksMetadata => {
             format!("Tanist cannot confirm that the metadata of {brokers} is up to date")
         }
-        CopyObstacle::Stalled => format!("{brokers} {does} not copy from several leaders"),
-        CopyObstacle::LeftIsrs => format!("{brokers} {does} not seem to copy from other brokers"),
+        ElectionObstacle::Stalled => format!("{brokers} {does} not fetch from several leaders"),
+        ElectionObstacle::LeftIsrs => {
+            format!("{brokers} {does} not seem to fetch from other brokers")
+        }
     }
 }
 

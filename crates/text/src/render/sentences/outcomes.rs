@@ -45,7 +45,7 @@ pub fn refusal(why: StepRefusal) -> String {
         StepRefusal::PreferredNotAvailable => "the preferred leader was not available".to_owned(),
         StepRefusal::NotConfirmed => "Kafka's metadata does not show the change".to_owned(),
         StepRefusal::ReplicaLost => "the replica on the failed broker is lost".to_owned(),
-        StepRefusal::NotCopied => "the followers do not copy from the new leader".to_owned(),
+        StepRefusal::NotReplicated => "the followers do not fetch from the new leader".to_owned(),
         StepRefusal::Denied | StepRefusal::ChangeDenied => {
             "Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give \
              this node's user the missing rights"

@@ -27,7 +27,7 @@ pub(in crate::render) fn risk(risk: Risk) -> &'static str {
     match risk {
         Risk::None => "none (changes nothing)",
         Risk::Reversible => "reversible (can be undone in seconds)",
-        Risk::Costly => "costly (copies data or needs a restart)",
+        Risk::Costly => "costly (moves data or needs a restart)",
         Risk::DataLoss => "data-loss (may lose acknowledged records)",
     }
 }
@@ -175,7 +175,7 @@ fn elections_in_short(
     format!("elect {}", join_and(leaders.chain(more)))
 }
 
-/// Says what a step of a change does: "copy the replicas of 3 partitions".
+/// Says what a step of a change does: "change the replicas of 3 partitions".
 fn change_step(step: &ChangeStep) -> String {
     match step {
         ChangeStep::Reassign { partitions } => {
@@ -185,7 +185,10 @@ fn change_step(step: &ChangeStep) -> String {
             )
         }
         ChangeStep::CancelReassignments { partitions } => {
-            format!("stop copying {}", count_text(partitions.len(), "partition"))
+            format!(
+                "stop reassigning {}",
+                count_text(partitions.len(), "partition")
+            )
         }
         ChangeStep::MoveLeaders { partitions } => {
             format!(
@@ -195,7 +198,7 @@ fn change_step(step: &ChangeStep) -> String {
         }
         ChangeStep::Recover { partitions } => {
             format!(
-                "elect the best surviving copy of {}",
+                "elect the best surviving replica of {}",
                 count_text(partitions.len(), "partition")
             )
         }

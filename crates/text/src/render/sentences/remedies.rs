@@ -60,7 +60,7 @@ pub(in crate::render) fn start_or_restart(
 }
 
 /// Says how partitions get a leader again. Kafka waits for the brokers in `awaited`, which is empty
-/// if they are not known. An empty replacement of such a broker can erase all other copies.
+/// if they are not known. An empty replacement of such a broker can erase all other replicas.
 pub(in crate::render) fn start_or_recover(
     awaited: &BTreeSet<BrokerId>,
     hung: &BTreeSet<BrokerId>,
@@ -94,7 +94,7 @@ pub(in crate::render) fn repair_controller_link(fenced: &BTreeSet<BrokerId>) -> 
     )
 }
 
-/// Says how partitions get a leader again if brokers with their copies run, but are fenced.
+/// Says how partitions get a leader again if brokers with their replicas run, but are fenced.
 pub(in crate::render) fn repair_or_recover(fenced: &BTreeSet<BrokerId>) -> Text {
     let recover = match fenced.first() {
         Some(broker) if fenced.len() == 1 => actions::recover_broker(*broker),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::failover::copying::TightThrottle;
+use tanist_model::failover::replication::TightThrottle;
 use tanist_model::kafka::throttle::THROTTLE_RATES;
 
 use crate::render::formatting::{count_text, join_and};

@@ -8,7 +8,8 @@ use expect_test::{Expect, expect};
 
 use crate::render::alerts::{
     AffectedPartitions, AlertText, BrokerData, Failback, FailedBroker, Outage, Recovery, Response,
-    StuckFollowers, cluster, controllers_down, new_connections_fail, outage, slow_copies,
+    StuckFollowers, cluster, controllers_down, new_connections_fail, outage,
+    slow_replication_alert,
 };
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId};
@@ -21,7 +22,7 @@ use tanist_model::kafka::login::LoginFailure;
 use tanist_model::kafka::metadata::{
     BrokerState, ClusterMetadata, PartitionSet, Registration, Topic,
 };
-use tanist_model::kafka::throttle::ThrottledCopies;
+use tanist_model::kafka::throttle::SlowReplication;
 
 fn metadata() -> ClusterMetadata {
     let registration = Registration {
@@ -104,7 +105,7 @@ const CRASHED: FailedBroker = FailedBroker {
     failback: Failback::Waits,
     takeovers: None,
     deadline_wall_ms: None,
-    data: BrokerData::Copied,
+    data: BrokerData::Replicated,
     incident: IncidentId(4),
     response: Response::None,
     awaits_proof: false,
@@ -157,7 +158,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
             - Records lost? acks=all: none in this failover. acks=1: at least those that only b2 had.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
-            - Some partitions have no copy to spare. Do not stop another broker until this alert ends.
+            - Some partitions have no replica to spare. Do not stop another broker until this alert ends.
             - Details: tanist why inc-4
         "#]],
     );
@@ -195,7 +196,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
 }
 
 #[test]
-fn refused_writes_are_explained_by_followers_that_do_not_copy() {
+fn refused_writes_are_explained_by_followers_that_do_not_fetch() {
     let partitions = AffectedPartitions {
         under_min_isr: orders([0, 4]),
         ..AffectedPartitions::default()
@@ -208,7 +209,7 @@ fn refused_writes_are_explained_by_followers_that_do_not_copy() {
         &cluster(&partitions, &stuck, None, &metadata()),
         &expect![[r#"
         orders-0 and orders-4 refuse acks=all writes: writes to b2 wait for b1 and b3
-        - More replicas must copy their records before writes with acks=all work again.
+        - More replicas must catch up with their leaders before writes with acks=all work again.
         - The cause is not known. After a large failover, brokers can need some time to apply it. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. A replication throttle can also be the reason.
     "#]],
     );
@@ -221,8 +222,8 @@ fn failed_failback_names_the_broker_and_what_to_check() {
         AffectedPartitions::default(),
         Response::FailbackFailed,
         expect![[r#"
-            b2 cannot lead its partitions again, because other brokers do not copy from it
-            - It has failed its trial with one partition: the followers did not copy a new record, or no client wrote one. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
+            b2 cannot lead its partitions again, because other brokers do not fetch from it
+            - It has failed its trial with one partition: the followers did not fetch a new record, or no client wrote one. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
             - Details: tanist why inc-4
         "#]],
     );
@@ -239,7 +240,7 @@ fn planned_trial_needs_no_undo() {
         AffectedPartitions::default(),
         Response::None,
         expect![[r#"
-            other brokers do not copy from b2
+            other brokers do not fetch from b2
             - Tanist will later plan a trial in which b2 leads one partition.
             - Check the network from the other brokers to b2, and the address that it advertises to them.
             - Details: tanist why inc-4
@@ -298,7 +299,7 @@ fn alert_about_a_low_throttle_says_how_to_raise_it() {
     let takes = Some(Duration::from_hours(24 * 365 * 20));
     let partitions = orders([0]);
     let brokers = [BrokerId(1), BrokerId(4)].into();
-    let copies = ThrottledCopies {
+    let slow = SlowReplication {
         partitions,
         brokers,
         bytes_per_s: 10,
@@ -306,9 +307,9 @@ fn alert_about_a_low_throttle_says_how_to_raise_it() {
     };
 
     shows(
-        &slow_copies(&copies, &metadata()),
+        &slow_replication_alert(&slow, &metadata()),
         &expect![[r#"
-            copying orders-0 will take 20 years, because replication is limited to 10 bytes/s
+            reassigning orders-0 will take 20 years, because replication is limited to 10 bytes/s
             - Somebody has set this limit on b1 and b4.
             - Set a higher one in bytes per second, such as 50 MB/s, on each of them: kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type brokers --entity-name BROKER --add-config leader.replication.throttled.rate=50000000,follower.replication.throttled.rate=50000000
         "#]],
@@ -382,10 +383,10 @@ fn alert_about_controllers_says_whether_another_one_may_fail() {
 }
 
 #[test]
-fn alert_about_offline_partitions_names_the_last_copy() {
+fn alert_about_offline_partitions_names_the_last_replica() {
     let partitions = AffectedPartitions {
         offline: orders([0, 4]),
-        last_copies: [b(2)].into(),
+        last_replicas: [b(2)].into(),
         ..AffectedPartitions::default()
     };
     check(
@@ -394,7 +395,7 @@ fn alert_about_offline_partitions_names_the_last_copy() {
         Response::None,
         expect![[r#"
             orders-0 and orders-4 have no leader: b2 has crashed
-            - Kafka waits for b2, because it knows no other complete copy. If b2 starts with empty disks, all copies can be erased.
+            - Kafka waits for b2, because it knows no other complete replica. If b2 starts with empty disks, all replicas can be erased.
             - Start b2 with its disks if you can. Otherwise, recover first (`tanist recover --broker b2`), and replace brokers or disks only afterwards.
             - Details: tanist why inc-4
         "#]],
@@ -413,7 +414,7 @@ fn alert_about_offline_partitions_names_the_last_copy() {
         Response::None,
         expect![[r#"
             8 partitions have no leader: all 4 brokers are down
-            - Kafka knows no broker with a complete copy.
+            - Kafka knows no broker with a complete replica.
             - Start any broker that is down with its disks if you can. Otherwise, recover first (`tanist recover --all`), and replace brokers or disks only afterwards.
             - Details: tanist why inc-2; tanist why inc-4; tanist why inc-6
         "#]],
@@ -476,7 +477,7 @@ fn alert_without_an_incident_names_the_partitions() {
         &cluster(&partitions, &StuckFollowers::default(), None, &metadata()),
         &expect![[r#"
         orders-7 refuses acks=all writes
-        - More replicas must copy their records before writes with acks=all work again.
+        - More replicas must catch up with their leaders before writes with acks=all work again.
         - Check the brokers that have these partitions: tanist status
     "#]],
     );

@@ -359,7 +359,7 @@ fn catch_up_rate_matches_recordings() {
         stage_record(line, stage)
             .is_some_and(|stage_record| stage_record.log_end_offsets["3"] == expected)
     };
-    let copies = |line: &&CellRecord| {
+    let catches_up = |line: &&CellRecord| {
         line.state == InitialState::Throttled
             && line.action.group() == ActionGroup::Topics
             && replica_3(line, ReadingStage::Later, "behind")
@@ -368,7 +368,7 @@ fn catch_up_rate_matches_recordings() {
 
     let longest = requests_of(FEW).into_iter().max().unwrap();
     for (kafka, recording) in recordings() {
-        let lines: Vec<&CellRecord> = recording.cells.values().filter(copies).collect();
+        let lines: Vec<&CellRecord> = recording.cells.values().filter(catches_up).collect();
         assert!(lines.len() >= 10, "{kafka}: {} partitions", lines.len());
         for line in &lines {
             let took = stage_record(line, ReadingStage::Returned)
@@ -385,10 +385,10 @@ fn catch_up_rate_matches_recordings() {
         let records =
             chunks * u64::try_from(LARGE_RECORD_BYTES).unwrap() / timing::BYTES_PER_RECORD;
         let within = Duration::from_secs(1) + longest * 3;
-        let copied = u128::from(timing::CATCH_UP_RECORDS_PER_S) * within.as_millis() / 1_000;
+        let replicated = u128::from(timing::CATCH_UP_RECORDS_PER_S) * within.as_millis() / 1_000;
         assert!(
-            u128::from(records) <= copied,
-            "{kafka}: {records} records, the model copies {copied}"
+            u128::from(records) <= replicated,
+            "{kafka}: {records} records, the model replicates {replicated}"
         );
     }
 }

@@ -11,11 +11,11 @@ use tanist_model::operator::question::NamedPartition;
 use super::ExplanationDraft;
 use super::choice::outcome_of;
 use crate::render::answer::impact::begin_with;
-use crate::render::change::recovery::copy_lines;
+use crate::render::change::recovery::replica_lines;
 use crate::render::formatting::{TopicNames, escape, utc_seconds};
 use crate::{actions, text};
 
-/// A decision to elect the best copy of a partition.
+/// A decision to elect the best replica of a partition.
 pub(super) struct RecordedRecovery<'a> {
     pub(super) index: RecordIndex,
     record: &'a Record,
@@ -57,7 +57,7 @@ pub(super) fn find_recovery<'a>(
 }
 
 impl RecordedRecovery<'_> {
-    /// Names the new leader, and compares its copy with the others.
+    /// Names the new leader, and compares its replica with the others.
     pub(super) fn explain(
         &self,
         asked: &NamedPartition,
@@ -91,7 +91,7 @@ impl RecordedRecovery<'_> {
             actions::records_of(change)
         ));
         let names = TopicNames::from_metadata(&self.decision.snapshot.metadata);
-        for line in copy_lines(&[self.recovery], &names) {
+        for line in replica_lines(&[self.recovery], &names) {
             reply.add_line(line);
         }
     }

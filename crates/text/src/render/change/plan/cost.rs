@@ -1,4 +1,4 @@
-//! What a change costs: the data that Kafka copies or deletes, and the space on the disks.
+//! What a change costs: the data that Kafka moves or deletes, and the space on the disks.
 
 use std::time::Duration;
 
@@ -9,42 +9,47 @@ use tanist_model::change::plan::{
 use crate::render::formatting::{bytes_text, duration_text};
 
 pub(crate) fn costs(plan: &ChangePlan) -> Vec<String> {
-    let copies = plan.steps.iter().any(|step| match step {
-        ChangeStep::Reassign { partitions } => partitions.iter().any(|change| change.copies_data()),
+    let adds_replicas = plan.steps.iter().any(|step| match step {
+        ChangeStep::Reassign { partitions } => {
+            partitions.iter().any(|change| change.adds_replicas())
+        }
         _ => false,
     });
-    if !copies {
-        let mut lines = vec!["copies no data".to_owned()];
+    if !adds_replicas {
+        let mut lines = vec!["moves no data".to_owned()];
         lines.extend(plan.preview.retention.as_ref().map(retention_text));
         lines.extend(plan.preview.fullest_disk.as_ref().map(disk_text));
         return lines;
     }
-    copy_costs(&plan.preview)
+    reassignment_costs(&plan.preview)
 }
 
-pub(crate) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
-    let mut copy = match preview.bytes {
-        Some(bytes) if bytes < 1_000_000 => "copies less than 1 MB".to_owned(),
-        Some(bytes) => format!("copies {}", bytes_text(bytes)),
-        None => "copies an unknown number of bytes".to_owned(),
+pub(crate) fn reassignment_costs(preview: &ChangePreview) -> Vec<String> {
+    let mut transfer = match preview.bytes {
+        Some(bytes) if bytes < 1_000_000 => "moves less than 1 MB".to_owned(),
+        Some(bytes) => format!("moves {}", bytes_text(bytes)),
+        None => "moves an unknown number of bytes".to_owned(),
     };
     if let Some(seconds) = preview.seconds {
-        copy.push_str(&format!(
+        transfer.push_str(&format!(
             " in about {}",
             duration_text(Duration::from_secs(seconds))
         ));
     }
 
     if let Some(rate) = preview.throttle_bytes_per_s {
-        copy.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
+        transfer.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
     }
 
-    let mut lines = vec![copy];
+    let mut lines = vec![transfer];
     if let Some((broker, bytes)) = preview
         .busiest_broker
         .filter(|(_, bytes)| *bytes >= 1_000_000)
     {
-        lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
+        lines.push(format!(
+            "{broker} transfers the most: {}",
+            bytes_text(bytes)
+        ));
     }
 
     lines.extend(preview.fullest_disk.as_ref().map(disk_text));

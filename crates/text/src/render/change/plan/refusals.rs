@@ -294,9 +294,10 @@ fn reason(refusal: &ChangeRefusal) -> Text {
         ChangeRefusal::CannotRecover(unrecovered) => {
             Text::join(unrecovered_lines(unrecovered), " ")
         }
-        ChangeRefusal::CopiesChanged => text!(
-            "The copies have changed since the plan was made, for example because a broker has \
-             returned or failed. Some partitions may have a leader by now: `{}` lists the others.",
+        ChangeRefusal::SurvivingReplicasChanged => text!(
+            "The surviving replicas have changed since the plan was made, for example because a \
+             broker has returned or failed. Some partitions may have a leader by now: `{}` lists \
+             the others.",
             actions::partitions(Some(PartitionProblem::Offline))
         ),
         ChangeRefusal::OtherReplicaElected {
@@ -310,13 +311,13 @@ fn reason(refusal: &ChangeRefusal) -> Text {
                 actions::command("tanist people role NAME ROLE")
             )
         }
-        ChangeRefusal::NoLeaderToCopyFrom {
+        ChangeRefusal::NoLeaderToFetchFrom {
             broker,
             partitions,
             awaited,
         } => text!(
             "The replicas of {broker} cannot move to other brokers, because there is no leader to \
-             copy {} from. {}",
+             fetch {} from. {}",
             named_partitions(partitions),
             crate::render::sentences::start_or_recover(awaited, &BTreeSet::new())
         ),

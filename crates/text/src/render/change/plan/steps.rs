@@ -68,7 +68,7 @@ pub(super) fn moves(plan: &ChangePlan, names: &ClusterMetadata) -> Vec<Text> {
             // `recovery_lines` describes these steps.
             ChangeStep::Recover { .. } => {}
             ChangeStep::CancelReassignments { partitions } => {
-                lines.push(text!("stops copying {}", topics.partitions(partitions)));
+                lines.push(text!("stops reassigning {}", topics.partitions(partitions)));
             }
             ChangeStep::ChangeSettings { settings } => {
                 lines.extend(

@@ -118,7 +118,7 @@ pub(super) fn warning_text(warning: &ChangeWarning, names: &ClusterMetadata) -> 
              reads. If it reads this one, more partitions stop it. Ask its owners first.",
             crate::render::answer::risks::names(internal_topics)
         ),
-        ChangeWarning::NoCopyToSpare { replicas, min_isr } => text!(
+        ChangeWarning::NoReplicaToSpare { replicas, min_isr } => text!(
             "With {} and min.insync.replicas={min_isr}, writes with acks=all stop whenever one \
              broker fails or restarts.",
             count_text(*replicas, "replica")
@@ -173,11 +173,11 @@ pub(super) fn warning_text(warning: &ChangeWarning, names: &ClusterMetadata) -> 
                  when they repeat old records."
             )
         }
-        ChangeWarning::ForgetsCompleteCopies {
+        ChangeWarning::ForgetsCompleteReplicas {
             partitions,
             brokers,
         } => text!(
-            "Kafka then forgets which copies of {} are complete, and these partitions have no \
+            "Kafka then forgets which replicas of {} are complete, and these partitions have no \
              leader. Start {} before any other broker, or acknowledged records can be lost.",
             named_partitions(partitions),
             join_and(brokers)
@@ -188,7 +188,7 @@ pub(super) fn warning_text(warning: &ChangeWarning, names: &ClusterMetadata) -> 
              send smaller ones."
                 .into()
         }
-        ChangeWarning::FewerCopies => {
+        ChangeWarning::FewerAcks => {
             "Kafka then acknowledges writes with acks=all when fewer replicas have them. If \
              their brokers fail, these records can be lost."
                 .into()

@@ -1,13 +1,13 @@
-//! Turns new replicas into steps: copies in batches, with a throttle, and calculates what they
-//! cost.
+//! Turns new replicas into steps: reassignments in batches, with a throttle, and calculates what
+//! they cost.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cluster::takes_small_copy;
+use super::cluster::takes_small_move;
 use super::{
-    Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_COPY_BYTES, count, factor,
+    Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_MOVE_BYTES, count, factor,
     min_isr,
 };
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
@@ -21,11 +21,11 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_observe::readings::Disks;
 
-/// A change can only be paused or stopped between batches without losing copied data.
+/// A change can only be paused or stopped between batches without losing replicated data.
 const BATCH_PARTITIONS_MAX: usize = 50;
 const BATCH_BYTES_MAX: u64 = 10_000_000_000;
 
-/// Copying less than this disturbs no client.
+/// Moving less than this disturbs no client.
 const THROTTLED_FROM_BYTES: u64 = 100_000_000;
 
 /// Kafka refuses settings with more than 32,767 characters. The rest is enough for one more batch.
@@ -42,7 +42,7 @@ pub(super) fn is_throttle(name: &str) -> bool {
 
 impl Planner<'_> {
     /// Plans new replicas. The changes are carried out in the given order, except that leaders move
-    /// first if nothing has to be copied for them.
+    /// first if nothing has to be replicated for them.
     pub(super) fn change_replicas(
         &self,
         changes: impl IntoIterator<Item = ReplicaChange>,
@@ -92,15 +92,15 @@ impl Planner<'_> {
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
 
-        // Without a throttle, this step is empty. It keeps a stopped change active until its copies
-        // are cancelled.
+        // Without a throttle, this step is empty. It keeps a stopped change active until its
+        // reassignments are cancelled.
         let finally = (!batches.is_empty()).then(|| match throttle {
             Some(_) => remove_throttle(&batches, &active),
             None => ChangeStep::ChangeSettings {
                 settings: Vec::new(),
             },
         });
-        steps.extend(copy_steps(batches, throttle, &active));
+        steps.extend(reassignment_steps(batches, throttle, &active));
 
         // If a broker with the old leader keeps its replica, Kafka leaves the leadership there.
         let late: Vec<ReplicaChange> = new_leaders
@@ -235,7 +235,8 @@ impl Planner<'_> {
     pub(super) fn awaited_broker(&self, change: &ReplicaChange) -> Option<BrokerId> {
         let partition = self.cluster.metadata.partitions.get(&change.partition)?;
         let must_wait = change.to.len() < change.from.len()
-            || (change.copies_data() && !self.cluster.readings.moves_end_without_other_replicas());
+            || (change.adds_replicas()
+                && !self.cluster.readings.moves_end_without_other_replicas());
         if !must_wait {
             return None;
         }
@@ -263,27 +264,27 @@ impl Planner<'_> {
             });
         }
 
-        let has_unknown_size = changes
-            .iter()
-            .any(|change| change.copies_data() && self.cluster.bytes(&change.partition).is_none());
+        let has_unknown_size = changes.iter().any(|change| {
+            change.adds_replicas() && self.cluster.bytes(&change.partition).is_none()
+        });
         if has_unknown_size {
             warnings.push(ChangeWarning::SizesUnknown);
         }
 
         let no_spare = changes
             .iter()
-            .filter_map(|change| self.lost_spare_copy(change))
+            .filter_map(|change| self.lost_spare_replica(change))
             .min();
         if let Some((replicas, min_isr)) = no_spare {
-            warnings.push(ChangeWarning::NoCopyToSpare { replicas, min_isr });
+            warnings.push(ChangeWarning::NoReplicaToSpare { replicas, min_isr });
         }
 
         warnings
     }
 
-    /// Returns the new number of replicas and `min.insync.replicas` if the partition has no copy to
-    /// spare afterwards.
-    fn lost_spare_copy(&self, change: &ReplicaChange) -> Option<(u16, u16)> {
+    /// Returns the new number of replicas and `min.insync.replicas` if the partition has no replica
+    /// to spare afterwards.
+    fn lost_spare_replica(&self, change: &ReplicaChange) -> Option<(u16, u16)> {
         let min_isr = min_isr(self.cluster.metadata.topics.get(&change.partition.topic)?);
         let replicas = factor(change.to.len());
         (change.to.len() != change.from.len() && replicas <= min_isr).then_some((replicas, min_isr))
@@ -347,12 +348,13 @@ impl Planner<'_> {
     /// Splits the changes, so that each batch ends soon. Partitions without new replicas need no
     /// time.
     fn batches(&self, changes: Vec<ReplicaChange>) -> Vec<Vec<ReplicaChange>> {
-        let (copies, removals): (Vec<_>, Vec<_>) =
-            changes.into_iter().partition(|change| change.copies_data());
+        let (additions, removals): (Vec<_>, Vec<_>) = changes
+            .into_iter()
+            .partition(|change| change.adds_replicas());
 
         let mut batches: Vec<Vec<ReplicaChange>> = Vec::new();
         let mut batch_bytes = 0_u64;
-        for change in copies {
+        for change in additions {
             let replicas = u64::try_from(change.added().count()).unwrap_or(u64::MAX);
             let bytes = self
                 .cluster
@@ -397,7 +399,7 @@ fn has_new_leader(change: &ReplicaChange) -> bool {
 }
 
 /// Returns the batches as steps. With a throttle, the first step sets it.
-fn copy_steps(
+fn reassignment_steps(
     batches: Vec<Vec<ReplicaChange>>,
     throttle_bytes_per_s: Option<u64>,
     active: &BTreeSet<BrokerId>,
@@ -414,10 +416,10 @@ fn copy_steps(
     let mut batches = batches.into_iter().peekable();
     while batches.peek().is_some() {
         let mut throttled = BTreeMap::<TopicId, [String; 2]>::new();
-        let mut copies = Vec::new();
+        let mut reassign_steps = Vec::new();
         for batch in batches.by_ref() {
             let is_full = name_throttled(&mut throttled, &batch);
-            copies.push(ChangeStep::Reassign { partitions: batch });
+            reassign_steps.push(ChangeStep::Reassign { partitions: batch });
             if is_full {
                 break;
             }
@@ -434,7 +436,7 @@ fn copy_steps(
             });
         }
 
-        steps.append(&mut copies);
+        steps.append(&mut reassign_steps);
     }
 
     steps
@@ -442,7 +444,7 @@ fn copy_steps(
 
 fn remove_throttle(batches: &[Vec<ReplicaChange>], active: &BTreeSet<BrokerId>) -> ChangeStep {
     let mut settings = broker_rates(batches, active, None);
-    let topics: BTreeSet<TopicId> = copies(batches)
+    let topics: BTreeSet<TopicId> = additions(batches)
         .map(|change| change.partition.topic)
         .collect();
     for topic in topics {
@@ -451,20 +453,20 @@ fn remove_throttle(batches: &[Vec<ReplicaChange>], active: &BTreeSet<BrokerId>) 
     ChangeStep::ChangeSettings { settings }
 }
 
-fn copies(batches: &[Vec<ReplicaChange>]) -> impl Iterator<Item = &ReplicaChange> {
+fn additions(batches: &[Vec<ReplicaChange>]) -> impl Iterator<Item = &ReplicaChange> {
     batches
         .iter()
         .flatten()
-        .filter(|change| change.copies_data())
+        .filter(|change| change.adds_replicas())
 }
 
-/// Only running brokers copy anything, and others may not accept settings.
+/// Only running brokers replicate anything, and others may not accept settings.
 fn broker_rates(
     batches: &[Vec<ReplicaChange>],
     active: &BTreeSet<BrokerId>,
     rate: Option<u64>,
 ) -> Vec<SettingChange> {
-    let brokers: BTreeSet<BrokerId> = copies(batches)
+    let brokers: BTreeSet<BrokerId> = additions(batches)
         .flat_map(|change| change.from.iter().copied().chain(change.added()))
         .filter(|broker| active.contains(broker))
         .collect();
@@ -483,11 +485,11 @@ fn broker_rates(
     settings
 }
 
-/// Adds the replicas that a batch copies: those that may send, and those that receive (KIP-73).
+/// Adds the replicas that a batch moves: those that may send, and those that receive (KIP-73).
 /// Returns `true` if the settings have no space for another batch.
 fn name_throttled(throttled: &mut BTreeMap<TopicId, [String; 2]>, batch: &[ReplicaChange]) -> bool {
     let mut is_full = false;
-    for change in batch.iter().filter(|change| change.copies_data()) {
+    for change in batch.iter().filter(|change| change.adds_replicas()) {
         let [leaders, followers] = throttled.entry(change.partition.topic).or_default();
         name_replicas(leaders, change.partition, change.from.iter().copied());
         name_replicas(followers, change.partition, change.added());
@@ -582,7 +584,7 @@ impl<'a> Costs<'a> {
     fn add_traffic(&mut self, batch: &[ReplicaChange]) {
         let mut sent: BTreeMap<BrokerId, u64> = BTreeMap::new();
         let mut received: BTreeMap<BrokerId, u64> = BTreeMap::new();
-        for change in batch.iter().filter(|change| change.copies_data()) {
+        for change in batch.iter().filter(|change| change.adds_replicas()) {
             let known = self.cluster.bytes(&change.partition);
             self.are_sizes_known &= known.is_some();
             let bytes = known.unwrap_or(0);
@@ -659,7 +661,8 @@ impl<'a> Costs<'a> {
         }
     }
 
-    /// Refuses if a disk gets too full. Small copies are possible as long as it has enough space.
+    /// Refuses if a disk gets too full. Small reassignments are possible as long as it has enough
+    /// space.
     fn check_disks(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
         let Some(before) = self.cluster.disks(broker) else {
             return Ok(());
@@ -670,7 +673,7 @@ impl<'a> Costs<'a> {
 
         for (before, after) in before.volumes().iter().zip(after.volumes()) {
             let added = after.used.saturating_sub(before.used);
-            let is_small = added <= SMALL_COPY_BYTES && takes_small_copy(*before);
+            let is_small = added <= SMALL_MOVE_BYTES && takes_small_move(*before);
             if after.percent() > u16::from(DISK_PERCENT_MAX) && added > 0 && !is_small {
                 return Err(ChangeRefusal::DiskWouldFill {
                     broker,

@@ -1,23 +1,23 @@
-//! Finds the members of an ISR that would not copy from a new leader. The planner of failovers and
-//! the guard both ask [`CopyCheck`].
+//! Finds the members of an ISR that would not fetch from a new leader. The planner of failovers and
+//! the guard both ask [`FetchCheck`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::replication::ElectionObstacle;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::Partition;
 
-/// Answers for the partitions of one plan which members of their ISR cannot copy.
+/// Answers for the partitions of one plan which members of their ISR cannot fetch.
 #[derive(Debug)]
-pub(crate) struct CopyCheck<'a> {
+pub(crate) struct FetchCheck<'a> {
     snapshot: &'a Snapshot,
     /// The working leaders that wait for each follower. `None` stands for the leaders of partitions
     /// that the snapshot in a record lacks.
     waiting_leaders: BTreeMap<BrokerId, BTreeSet<Option<BrokerId>>>,
 }
 
-impl<'a> CopyCheck<'a> {
+impl<'a> FetchCheck<'a> {
     /// `failed` are the brokers that the plan replaces. A follower is not to blame if they wait.
     pub(crate) fn new(snapshot: &'a Snapshot, failed: &BTreeSet<BrokerId>) -> Self {
         let mut waiting_leaders = BTreeMap::new();
@@ -35,14 +35,14 @@ impl<'a> CopyCheck<'a> {
         }
     }
 
-    /// Returns the members of the ISR that would not copy if `leader` led in a new epoch, once for
+    /// Returns the members of the ISR that would not fetch if `leader` led in a new epoch, once for
     /// each cause. With `None`, every member counts as a follower.
     pub(crate) fn obstacles(
         &self,
         id: &PartitionId,
         partition: &Partition,
         leader: Option<BrokerId>,
-    ) -> Vec<(BrokerId, CopyObstacle)> {
+    ) -> Vec<(BrokerId, ElectionObstacle)> {
         let snapshot = self.snapshot;
         let mut obstacles = Vec::new();
 
@@ -55,18 +55,18 @@ impl<'a> CopyCheck<'a> {
             if let Some(throttle) = snapshot.exhausted_throttles.get(&member)
                 && throttle.holds_back(member, id, partition)
             {
-                obstacles.push((member, CopyObstacle::Throttle));
+                obstacles.push((member, ElectionObstacle::Throttle));
             }
 
             // If only the old leader waits for it, that leader may be the cause.
             if snapshot.writes_wait_for(member, id)
                 && (leader == partition.leader || self.stalls_other_leader(member, partition))
             {
-                obstacles.push((member, CopyObstacle::Stalled));
+                obstacles.push((member, ElectionObstacle::Stalled));
             }
 
-            for &cause in snapshot.not_copying.get(&member).into_iter().flatten() {
-                if cause != CopyObstacle::LeftIsrs || is_old_leader {
+            for &cause in snapshot.not_fetching.get(&member).into_iter().flatten() {
+                if cause != ElectionObstacle::LeftIsrs || is_old_leader {
                     obstacles.push((member, cause));
                 }
             }

@@ -1,4 +1,4 @@
-//! Which members of an ISR would not copy from a new leader.
+//! Which members of an ISR would not fetch from a new leader.
 //!
 //! A new leader waits for each member for the whole `replica.lag.time.max.ms`, and so do writes
 //! with `acks=all`. If too few members remain after that, these writes fail until somebody removes
@@ -14,13 +14,13 @@ use super::finding_kind::FindingKind;
 use crate::basics::ids::{BrokerId, PartitionId};
 use crate::kafka::metadata::{Partition, PartitionSet};
 
-/// Why an election should wait for a broker: it would not copy a partition in a new leader epoch,
-/// or has not copied enough.
+/// Why an election should wait for a broker: it would not fetch a partition in a new leader epoch,
+/// or has not replicated enough.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum CopyObstacle {
+pub enum ElectionObstacle {
     /// Its replication throttle as a follower is below its traffic.
     Throttle,
     /// It responds, but has a failure that stops its fetches.
@@ -41,9 +41,9 @@ pub enum CopyObstacle {
 /// Members of an ISR for which an election should wait, all for the same cause.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct BlockingFollowers {
-    pub cause: CopyObstacle,
+    pub cause: ElectionObstacle,
     pub brokers: BTreeSet<BrokerId>,
-    /// For [`CopyObstacle::Gap`]: how many records they lack together.
+    /// For [`ElectionObstacle::Gap`]: how many records they lack together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
 }
@@ -53,26 +53,28 @@ impl BlockingFollowers {
     pub fn has_gap(&self) -> bool {
         matches!(
             self.cause,
-            CopyObstacle::Gap | CopyObstacle::UnreadLeader | CopyObstacle::LeaderLacksMetadata
+            ElectionObstacle::Gap
+                | ElectionObstacle::UnreadLeader
+                | ElectionObstacle::LeaderLacksMetadata
         )
     }
 
     /// Returns all but the number of records, which changes with each reading.
-    pub fn without_number(&self) -> (CopyObstacle, &BTreeSet<BrokerId>) {
+    pub fn without_number(&self) -> (ElectionObstacle, &BTreeSet<BrokerId>) {
         (self.cause, &self.brokers)
     }
 }
 
-/// What can end the wait of a stuck partition for a follower that does not copy.
+/// What can end the wait of a stuck partition for a follower that does not fetch.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 // The frozen schemas in `proto` have this name.
 #[serde(rename = "Cure", rename_all = "snake_case")]
 pub enum StuckRemedy {
-    /// Enough other followers copy.
+    /// Enough other followers fetch.
     RemoveFromIsr(BrokerId),
-    /// The follower is needed, or none copies. It has all acknowledged records, and as the leader
+    /// The follower is needed, or none fetches. It has all acknowledged records, and as the leader
     /// it no longer has to fetch.
     Elect(BrokerId),
 }
@@ -83,7 +85,7 @@ pub enum StuckRemedy {
 pub struct ExhaustedThrottle {
     /// The partitions in which the broker's replica is throttled.
     pub partitions: Arc<PartitionSet>,
-    /// If `false`, it is used up only when the broker also copies the partitions that it leads.
+    /// If `false`, it is used up only when the broker also replicates the partitions that it leads.
     pub is_used_up_now: bool,
     /// Whether it counts as used up only because some traffic is not measured yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -91,7 +93,7 @@ pub struct ExhaustedThrottle {
 }
 
 impl ExhaustedThrottle {
-    /// Returns whether this throttle of `broker` would keep it from copying a partition from a new
+    /// Returns whether this throttle of `broker` would keep it from fetching a partition from a new
     /// leader. The guard and all answers about elections ask this question.
     pub fn holds_back(&self, broker: BrokerId, id: &PartitionId, partition: &Partition) -> bool {
         (self.is_used_up_now || partition.leader == Some(broker)) && self.partitions.contains(id)

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use super::readings::Readings;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS, ThrottledCopies};
+use tanist_model::kafka::throttle::{SlowReplication, THROTTLE_RATES, THROTTLED_REPLICAS};
 
-/// People who limit a copy on purpose expect that it takes days, but not weeks.
+/// People who limit a reassignment on purpose expect that it takes days, but not weeks.
 const TOO_LONG: Duration = Duration::from_hours(24 * 7);
 
 /// What one limit of a broker applies to.
 #[derive(Default)]
-struct LimitedCopies {
+struct LimitedReplication {
     bytes_per_s: u64,
     missing_bytes: u64,
     /// What producers add.
@@ -21,15 +21,15 @@ struct LimitedCopies {
     partitions: BTreeSet<PartitionId>,
 }
 
-/// Returns the copies that a throttle delays too much. Ignores the partitions for which
+/// Returns the reassignments that a throttle delays too much. Ignores the partitions for which
 /// `is_planned` returns `true`.
-pub fn throttled_copies(
+pub fn slow_replication(
     readings: &Readings,
     is_planned: impl Fn(&PartitionId) -> bool,
-) -> Option<ThrottledCopies> {
+) -> Option<SlowReplication> {
     let metadata = readings.metadata()?;
     // Each broker has one limit as a leader and another one as a follower.
-    let mut limits: BTreeMap<(BrokerId, &str), LimitedCopies> = BTreeMap::new();
+    let mut limits: BTreeMap<(BrokerId, &str), LimitedReplication> = BTreeMap::new();
     for (topic, settings) in readings.topic_settings.iter() {
         let named = THROTTLED_REPLICAS.map(|name| settings.get(name).map_or("", String::as_str));
         if named.iter().all(|replicas| replicas.is_empty()) {
@@ -57,8 +57,8 @@ pub fn throttled_copies(
                 .filter(|broker| metadata.is_active(*broker));
 
             for follower in behind {
-                let copied = replica_bytes(readings, id, follower);
-                let missing = replica_bytes(readings, id, leader).saturating_sub(copied);
+                let replicated = replica_bytes(readings, id, follower);
+                let missing = replica_bytes(readings, id, leader).saturating_sub(replicated);
                 let sides = [leader, follower].into_iter().zip(THROTTLE_RATES);
                 for ((broker, rate), replicas) in sides.zip(named) {
                     let Some(bytes_per_s) = limit_bytes_per_s(readings, broker, rate) else {
@@ -68,11 +68,11 @@ pub fn throttled_copies(
                         continue;
                     }
 
-                    let copies = limits.entry((broker, rate)).or_default();
-                    copies.bytes_per_s = bytes_per_s;
-                    copies.missing_bytes = copies.missing_bytes.saturating_add(missing);
-                    copies.new_bytes_per_s = copies.new_bytes_per_s.saturating_add(growth);
-                    copies.partitions.insert(id);
+                    let limited = limits.entry((broker, rate)).or_default();
+                    limited.bytes_per_s = bytes_per_s;
+                    limited.missing_bytes = limited.missing_bytes.saturating_add(missing);
+                    limited.new_bytes_per_s = limited.new_bytes_per_s.saturating_add(growth);
+                    limited.partitions.insert(id);
                 }
             }
         }
@@ -81,23 +81,24 @@ pub fn throttled_copies(
     too_slow(limits)
 }
 
-/// Sums up the limits under which the copies take too long. Returns `None` if there are none.
-fn too_slow(limits: BTreeMap<(BrokerId, &str), LimitedCopies>) -> Option<ThrottledCopies> {
-    let slow: Vec<(BrokerId, Option<Duration>, LimitedCopies)> = limits
+/// Sums up the limits under which the reassignments take too long. Returns `None` if there are
+/// none.
+fn too_slow(limits: BTreeMap<(BrokerId, &str), LimitedReplication>) -> Option<SlowReplication> {
+    let slow: Vec<(BrokerId, Option<Duration>, LimitedReplication)> = limits
         .into_iter()
-        .map(|((broker, _), copies)| (broker, copies.takes(), copies))
+        .map(|((broker, _), limited)| (broker, limited.takes(), limited))
         .filter(|(_, takes, _)| takes.is_none_or(|takes| takes > TOO_LONG))
         .collect();
     let partitions: BTreeSet<PartitionId> = slow
         .iter()
-        .flat_map(|(.., copies)| copies.partitions.iter().copied())
+        .flat_map(|(.., limited)| limited.partitions.iter().copied())
         .collect();
 
-    Some(ThrottledCopies {
+    Some(SlowReplication {
         partitions: partitions.into_iter().collect(),
         brokers: slow.iter().map(|(broker, ..)| *broker).collect(),
-        bytes_per_s: slow.iter().map(|(.., copies)| copies.bytes_per_s).min()?,
-        // `None` means that a copy never ends.
+        bytes_per_s: slow.iter().map(|(.., limited)| limited.bytes_per_s).min()?,
+        // `None` means that a reassignment never ends.
         takes: slow
             .iter()
             .map(|(_, takes, _)| *takes)
@@ -106,7 +107,7 @@ fn too_slow(limits: BTreeMap<(BrokerId, &str), LimitedCopies>) -> Option<Throttl
     })
 }
 
-impl LimitedCopies {
+impl LimitedReplication {
     fn takes(&self) -> Option<Duration> {
         let left = self.bytes_per_s.saturating_sub(self.new_bytes_per_s);
         self.missing_bytes
@@ -147,9 +148,9 @@ mod tests {
 
     const GB: u64 = 1_000_000_000;
 
-    /// Copies 800 GB from b1 to b2 with this limit on b1, while producers write `written` bytes per
+    /// Moves 800 GB from b1 to b2 with this limit on b1, while producers write `written` bytes per
     /// second.
-    fn copies(bytes_per_s: &str, replicas: &str, written: u64) -> Option<ThrottledCopies> {
+    fn replicate(bytes_per_s: &str, replicas: &str, written: u64) -> Option<SlowReplication> {
         let mut readings = Readings::default();
         readings.note_metadata(&metadata_reading(
             "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n",
@@ -177,30 +178,34 @@ mod tests {
             .insert(BrokerId(1), Arc::new(settings));
         let named = [(THROTTLED_REPLICAS[0].to_owned(), replicas.to_owned())].into();
         readings.topic_settings = Arc::new([(topic(1), named)].into());
-        throttled_copies(&readings, |_| false)
+        slow_replication(&readings, |_| false)
     }
 
     #[test]
-    fn only_copies_that_take_weeks_are_reported() {
-        let days = |found: Option<ThrottledCopies>| {
-            found.map(|copies| copies.takes.map(|takes| takes.as_secs() / 86_400))
+    fn only_replication_that_takes_weeks_is_reported() {
+        let days = |found: Option<SlowReplication>| {
+            found.map(|slow| slow.takes.map(|takes| takes.as_secs() / 86_400))
         };
-        assert_eq!(days(copies("10", "*", 0)), Some(Some(925_925)));
-        assert_eq!(days(copies("10", "0:1", 0)), Some(Some(925_925)));
+        assert_eq!(days(replicate("10", "*", 0)), Some(Some(925_925)));
+        assert_eq!(days(replicate("10", "0:1", 0)), Some(Some(925_925)));
         assert_eq!(
-            days(copies("10", "0:3,1:1", 0)),
+            days(replicate("10", "0:3,1:1", 0)),
             None,
             "another replica is throttled"
         );
 
-        assert_eq!(days(copies("5000000", "*", 0)), None, "less than two days");
         assert_eq!(
-            days(copies("5000000", "*", 4_500_000)),
+            days(replicate("5000000", "*", 0)),
+            None,
+            "less than two days"
+        );
+        assert_eq!(
+            days(replicate("5000000", "*", 4_500_000)),
             Some(Some(18)),
             "producers use the limit too"
         );
         assert_eq!(
-            days(copies("5000000", "*", 6_000_000)),
+            days(replicate("5000000", "*", 6_000_000)),
             Some(None),
             "it never ends"
         );

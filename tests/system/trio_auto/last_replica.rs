@@ -1,6 +1,6 @@
 //! `tanist recover` brings back partitions whose last in-sync replica is gone.
 //!
-//! b2, b3 and b1 are killed in this order, and b1 stays dead. So b3 has the best copies, while
+//! b2, b3 and b1 are killed in this order, and b1 stays dead. So b3 has the best replicas, while
 //! Kafka's own unclean election would take b2. All topics of a case share these kills.
 //!
 //! Tanist is paused during the kills, because its failovers could put b3 before b2. Only
@@ -23,7 +23,7 @@ use tanist_lab::{
 use tanist_model::answer::change::{ChangeSummary, ChangeView};
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::{ChangeId, Offset};
-use tanist_model::change::recovery::{Loss, MissingCopy, PartitionRecovery, RecoveryObstacle};
+use tanist_model::change::recovery::{Loss, MissingReplica, PartitionRecovery, RecoveryObstacle};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::snapshot::MissingData;
 use tanist_platform::clock;
@@ -40,7 +40,7 @@ const B4: BrokerId = BrokerId(4);
 const ORDERS: &str = "orders";
 /// Its first recovery is planned while b3 is still down.
 const EARLY: &str = "early";
-/// b2 leads it first, and takes records that no follower copies.
+/// b2 leads it first, and takes records that no follower replicates.
 const DIVERGED: &str = "diverged";
 /// It has no replica on b3.
 const MIN_ISR_1: &str = "min-isr-1";
@@ -77,15 +77,15 @@ pub(crate) fn cluster(kafka: &str) -> ClusterOptions {
     }
 }
 
-pub(crate) async fn best_copies_lead_on_kafka_4(testbed: &AutoTestbed) {
-    check_recoveries(testbed, MissingCopy::Unregistered).await;
+pub(crate) async fn best_replicas_lead_on_kafka_4(testbed: &AutoTestbed) {
+    check_recoveries(testbed, MissingReplica::Unregistered).await;
 }
 
-pub(crate) async fn best_copies_lead_on_kafka_3(testbed: &AutoTestbed) {
-    check_recoveries(testbed, MissingCopy::DownOrUnregistered).await;
+pub(crate) async fn best_replicas_lead_on_kafka_3(testbed: &AutoTestbed) {
+    check_recoveries(testbed, MissingReplica::DownOrUnregistered).await;
 }
 
-pub(crate) async fn thousand_partitions_get_their_best_copies(testbed: &AutoTestbed) {
+pub(crate) async fn thousand_partitions_get_their_best_replicas(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let count = MANY_PARTITIONS;
     let topic = TopicPlan::led_by(ORDERS, B1, count, &[B1, B2, B3]);
@@ -102,10 +102,10 @@ pub(crate) async fn thousand_partitions_get_their_best_copies(testbed: &AutoTest
     tokio::try_join!(cluster.restart(B2), cluster.restart(B3)).unwrap();
     let started_at = clock::now();
     let dry_run = ["recover", "--all", "--dry-run"];
-    let has_all_copies = |view: &ChangeView| copy_count(view) == 2 * count;
-    await_answer(testbed, &dry_run, "/change", has_all_copies).await;
+    let has_all_replicas = |view: &ChangeView| replica_count(view) == 2 * count;
+    await_answer(testbed, &dry_run, "/change", has_all_replicas).await;
     println!(
-        "all copies were read {:.1?} after the brokers' start",
+        "all replicas were read {:.1?} after the brokers' start",
         started_at.elapsed()
     );
 
@@ -115,7 +115,7 @@ pub(crate) async fn thousand_partitions_get_their_best_copies(testbed: &AutoTest
     println!("`recover --dry-run` took {planned_in:.2?} for {count} partitions");
     show(testbed, &dry_run).await;
     show(testbed, &["status"]).await;
-    assert_eq!(copy_count(&preview), 2 * count);
+    assert_eq!(replica_count(&preview), 2 * count);
     for recovery in preview.plan.recoveries() {
         assert_eq!(losses(recovery)[0], (B3, Loss::Nothing), "{recovery:#?}");
     }
@@ -172,7 +172,7 @@ pub(crate) async fn recovery_follows_a_failover(testbed: &AutoTestbed) {
     let elected = format!("{follower} became leader of orders-0 in {id}");
     assert!(why.contains(&elected), "{why}");
 
-    // The failback elects the broker that had the worst copy.
+    // The failback elects the broker that had the worst replica.
     cluster.restart(leader).await.unwrap();
     await_leader(cluster, ORDERS, B1).await;
     await_writes(cluster, ORDERS, clock::now()).await;
@@ -180,8 +180,8 @@ pub(crate) async fn recovery_follows_a_failover(testbed: &AutoTestbed) {
     testbed.verified().await;
 }
 
-/// b1 has the only complete copy and responds, but is cut off from the controllers.
-pub(crate) async fn fenced_broker_that_responds_keeps_its_copy(testbed: &AutoTestbed) {
+/// b1 has the only complete replica and responds, but is cut off from the controllers.
+pub(crate) async fn fenced_broker_that_responds_keeps_its_replica(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     create_topic(cluster, ORDERS, &[B1, B2], 1).await;
     await_known_topics(testbed).await;
@@ -217,7 +217,7 @@ pub(crate) async fn fenced_broker_that_responds_keeps_its_copy(testbed: &AutoTes
 }
 
 /// `unregistered` is what this release of Kafka reveals about an unregistered broker.
-async fn check_recoveries(testbed: &AutoTestbed, unregistered: MissingCopy) {
+async fn check_recoveries(testbed: &AutoTestbed, unregistered: MissingReplica) {
     let cluster = &testbed.cluster;
     create_topics(cluster).await;
     pause_when_topics_are_known(testbed).await;
@@ -239,7 +239,7 @@ async fn check_recoveries(testbed: &AutoTestbed, unregistered: MissingCopy) {
     assert_only_b3_is_complete(&recovery);
 
     // A later change runs to its end meanwhile, so Tanist has had the time to act on this one.
-    better_copy_voids_the_approval(testbed, early).await;
+    better_replica_voids_the_approval(testbed, early).await;
     assert_untouched(cluster, ORDERS).await;
     recover_without_loss(testbed, orders, ORDERS).await;
 
@@ -258,8 +258,8 @@ async fn check_recoveries(testbed: &AutoTestbed, unregistered: MissingCopy) {
     testbed.verified().await;
 }
 
-async fn better_copy_voids_the_approval(testbed: &AutoTestbed, old: ChangeId) {
-    await_plan(testbed, EARLY, |view| copy_count(view) == 2).await;
+async fn better_replica_voids_the_approval(testbed: &AutoTestbed, old: ChangeId) {
+    await_plan(testbed, EARLY, |view| replica_count(view) == 2).await;
     let new = change(testbed, &["approve", &old.to_string()]).await;
     let id = waiting_id(&new);
     show(testbed, &["change", "show", &id.to_string()]).await;
@@ -274,8 +274,8 @@ async fn newer_epoch_beats_longer_log(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, DIVERGED, 2).await;
     assert_only_b3_is_complete(&recovery);
     let log_end_offsets: Vec<u64> = recovery
-        .copies()
-        .map(|known| known.copy.log_end_offset.0)
+        .survivors()
+        .map(|known| known.replica.log_end_offset.0)
         .collect();
     assert_eq!(log_end_offsets, [5_000, 9_000], "{recovery:#?}");
 
@@ -312,8 +312,8 @@ async fn stated_loss_is_a_lower_limit(testbed: &AutoTestbed) {
 async fn printed_commands_abort_the_open_transaction(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, PAYMENTS, 2).await;
     let open: Vec<_> = recovery
-        .copies()
-        .map(|known| known.copy.open_transactions.clone())
+        .survivors()
+        .map(|known| known.replica.open_transactions.clone())
         .collect();
     assert_eq!(
         open,
@@ -416,7 +416,7 @@ async fn plan_needs_the_right_to_read(testbed: &AutoTestbed) {
     recover_without_loss(testbed, id, SECRET).await;
 }
 
-async fn unregistered_broker_loses_its_replica(testbed: &AutoTestbed, expected: MissingCopy) {
+async fn unregistered_broker_loses_its_replica(testbed: &AutoTestbed, expected: MissingReplica) {
     let cluster = &testbed.cluster;
     assert_untouched(cluster, LATE).await;
     let admin = cluster.admin_client().await.unwrap();
@@ -643,13 +643,13 @@ fn position(topic: &str, offset: i64) -> TopicPartitionList {
     list
 }
 
-/// Requests the recovery of a topic with one partition, once Tanist has read this many copies.
+/// Requests the recovery of a topic with one partition, once Tanist has read this many replicas.
 async fn request(
     testbed: &AutoTestbed,
     topic: &str,
-    copies: usize,
+    replicas: usize,
 ) -> (ChangeId, PartitionRecovery) {
-    await_plan(testbed, topic, |view| copy_count(view) == copies).await;
+    await_plan(testbed, topic, |view| replica_count(view) == replicas).await;
     let view = change(testbed, &["recover", "--topic", topic, "--partition", "0"]).await;
     let id = waiting_id(&view);
     show(testbed, &["change", "show", &id.to_string()]).await;
@@ -797,15 +797,15 @@ fn assert_only_b3_is_complete(recovery: &PartitionRecovery) {
 
 fn losses(recovery: &PartitionRecovery) -> Vec<(BrokerId, Loss)> {
     recovery
-        .copies()
-        .map(|known| (known.copy.broker, known.loss))
+        .survivors()
+        .map(|known| (known.replica.broker, known.loss))
         .collect()
 }
 
-fn copy_count(view: &ChangeView) -> usize {
+fn replica_count(view: &ChangeView) -> usize {
     view.plan
         .recoveries()
-        .map(|recovery| recovery.copies().count())
+        .map(|recovery| recovery.survivors().count())
         .sum()
 }
 
@@ -824,7 +824,7 @@ async fn await_refusal(
 }
 
 /// Repeats a command until the part of its answer at a JSON pointer meets a condition, on all
-/// nodes. Each of them reads the copies at its own time.
+/// nodes. Each of them reads the replicas at its own time.
 async fn await_answer<T: DeserializeOwned>(
     testbed: &AutoTestbed,
     command: &[&str],

@@ -1,4 +1,4 @@
-//! The rule that no partition gets a new leader while a member of its ISR cannot copy.
+//! The rule that no partition gets a new leader while a member of its ISR cannot fetch.
 //!
 //! | plan | what the rule does | how a person overrides it |
 //! | --- | --- | --- |
@@ -6,7 +6,7 @@
 //! | step of a change | holds it | approves the change that is held |
 //! | a person's undo | asks for an approval | approves the plan |
 //! | failover | holds it under a throttle, unless the old leader has crashed | with a demotion |
-//! | failover | asks for an approval, if the old leader runs but does not copy | approves the plan |
+//! | failover | asks for an approval, if the old leader runs but does not fetch | approves the plan |
 //!
 //! The planner leaves partitions with a throttled or stalled follower out of a failover, so that
 //! they do not delay the rest.
@@ -14,11 +14,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
-use crate::copy_check::CopyCheck;
+use crate::fetch_check::FetchCheck;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Origin, Plan, Step};
+use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::Objection;
 
 /// Objects to these steps of a plan that can wait until the cause is gone.
@@ -34,7 +34,7 @@ pub(super) fn objection(
         Origin::Finding { .. } => throttled_followers(steps, plan, context),
         Origin::Undo { .. } | Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } => None,
     };
-    followers.map(Objection::CannotCopy)
+    followers.map(Objection::WouldStallOrTruncate)
 }
 
 /// Returns the followers that a throttle would stall after a failover without a confirmed crash.
@@ -50,7 +50,7 @@ fn throttled_followers(
 
     let mut may_recover: BTreeSet<BrokerId> =
         plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let check = CopyCheck::new(snapshot, &may_recover);
+    let check = FetchCheck::new(snapshot, &may_recover);
     may_recover.retain(|broker| {
         let lags = context.is_lagging(*broker) || context.is_unreachable_and_lagging(*broker);
         !(lags && context.mostly_refused(*broker))
@@ -70,13 +70,13 @@ fn throttled_followers(
             let obstacles = check.obstacles(&id, partition, Some(election.new_leader));
             let throttled = obstacles
                 .iter()
-                .filter(|(_, cause)| *cause == CopyObstacle::Throttle);
+                .filter(|(_, cause)| *cause == ElectionObstacle::Throttle);
             brokers.extend(throttled.map(|(broker, _)| *broker));
         }
     }
 
     (!brokers.is_empty()).then_some(BlockingFollowers {
-        cause: CopyObstacle::Throttle,
+        cause: ElectionObstacle::Throttle,
         brokers,
         records: None,
     })
@@ -94,7 +94,7 @@ pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<
     }
 }
 
-/// Kafka waits 30 to 45 s for an old leader that does not copy, even if its clients reach it again
+/// Kafka waits 30 to 45 s for an old leader that does not fetch, even if its clients reach it again
 /// a second later. So the election helps only if the failure lasts, which Tanist cannot know. A
 /// broker that may have crashed is always replaced.
 fn blocking_old_leaders(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
@@ -111,7 +111,7 @@ fn blocking_old_leaders(plan: &Plan, context: &GuardContext<'_>) -> Option<Block
     }
 
     let mut followers = blocking_followers(&plan.steps, plan, context)
-        .find(|followers| followers.cause == CopyObstacle::LeftIsrs)?;
+        .find(|followers| followers.cause == ElectionObstacle::LeftIsrs)?;
     followers
         .brokers
         .retain(|broker| may_return.contains(broker));
@@ -125,12 +125,12 @@ fn blocking_followers(
     context: &GuardContext<'_>,
 ) -> impl Iterator<Item = BlockingFollowers> {
     let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let check = CopyCheck::new(context.snapshot, &failed);
+    let check = FetchCheck::new(context.snapshot, &failed);
     // If the broker fails its trial, another failover makes it a follower again. So it must be able
-    // to copy too, or that failover would have to wait.
+    // to fetch too, or that failover would have to wait.
     let may_follow_again = matches!(plan.origin, Origin::Failback { .. });
 
-    let mut by_cause: BTreeMap<CopyObstacle, BTreeSet<BrokerId>> = BTreeMap::new();
+    let mut by_cause: BTreeMap<ElectionObstacle, BTreeSet<BrokerId>> = BTreeMap::new();
     // After a removal from the ISR, the old leader is no follower.
     let elections = steps
         .iter()
@@ -146,9 +146,9 @@ fn blocking_followers(
         for (broker, cause) in check.obstacles(&id, partition, leader) {
             // `gaps` objects to such an old leader too. A person should have to insist only once.
             let is_lagging_leader = election.old_leader == Some(broker)
-                && cause == CopyObstacle::Finding(FindingKind::MetadataLagging);
+                && cause == ElectionObstacle::Finding(FindingKind::MetadataLagging);
             let cause = if is_lagging_leader {
-                CopyObstacle::LeaderLacksMetadata
+                ElectionObstacle::LeaderLacksMetadata
             } else {
                 cause
             };

@@ -1,14 +1,14 @@
-//! Says who has stopped copying: the leader or the follower.
+//! Says who has stopped fetching: the leader or the follower.
 //!
 //! If writes with acks=all wait, one partition cannot show whether its follower does not fetch or
-//! its leader does not deliver. So [`CopyTable`] keeps what is known about each pair of a leader and
-//! a follower, and three rules compare the pairs:
+//! its leader does not deliver. So [`FetchTable`] keeps what is known about each pair of a leader
+//! and a follower, and three rules compare the pairs:
 //!
-//! 1. A follower that stands still with two leaders, while others copy from them, leaves the ISR
-//!    ([`CopyTable::slow_follower`]).
-//! 2. A leader is replaced if no follower copies from it, and two that stand still do copy from
-//!    others ([`CopyTable::cut_off_leader`]).
-//! 3. Anything else waits for a deadline. Then the follower leaves the ISR if another one copies,
+//! 1. A follower that stands still with two leaders, while others fetch from them, leaves the ISR
+//!    ([`FetchTable::slow_follower`]).
+//! 2. A leader is replaced if no follower fetches from it, and two that stand still do fetch from
+//!    others ([`FetchTable::cut_off_leader`]).
+//! 3. Anything else waits for a deadline. Then the follower leaves the ISR if another one fetches,
 //!    or else it is elected. If neither can help, Tanist only alerts ([`Readings::remedies`]).
 //!
 //! Alerts, `status` and the account of outages apply rules 1 and 2 to all waits. This node's votes
@@ -22,24 +22,24 @@ use std::time::Duration;
 
 use super::{Readings, WaitingPartition};
 use tanist_failover::timing::{
-    COPIED_WITHIN, PERSISTENT_AFTER, PROOF_AWAITED_FOR, RECOVERS_WITHIN, SETTLES_WITHIN,
+    PERSISTENT_AFTER, PROOF_AWAITED_FOR, RECOVERS_WITHIN, REPLICATED_WITHIN, SETTLES_WITHIN,
 };
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
-/// Which follower copies from which leader. Nothing is known about a pair that is in neither map.
+/// Which follower fetches from which leader. Nothing is known about a pair that is in neither map.
 ///
-/// A pair can be in both: it has copied earlier, or only some of its partitions stand still.
+/// A pair can be in both: it has fetched earlier, or only some of its partitions stand still.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct CopyTable {
+pub(crate) struct FetchTable {
     /// The follower has got records from the leader after this time.
-    copied_after: BTreeMap<Pair, Timestamp>,
+    fetched_after: BTreeMap<Pair, Timestamp>,
     /// The partitions in which the follower stands still.
     waits: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>,
-    /// When a pair with this broker was last seen to copy again after it had stood still.
+    /// When a pair with this broker was last seen to fetch again after it had stood still.
     resumed_at: BTreeMap<BrokerId, Timestamp>,
 }
 
@@ -52,8 +52,8 @@ pub(crate) struct Pair {
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Wait {
     since: Timestamp,
-    /// See [`WaitingPartition::others_copy`].
-    others_copy: bool,
+    /// See [`WaitingPartition::others_fetch`].
+    others_fetch: bool,
     /// See [`WaitingPartition::is_cause_known`].
     is_known: bool,
 }
@@ -62,7 +62,7 @@ struct Wait {
 struct Standstill {
     pair: Pair,
     since: Timestamp,
-    others_copy: bool,
+    others_fetch: bool,
     is_known: bool,
     partitions: Vec<PartitionId>,
 }
@@ -79,7 +79,7 @@ pub(crate) struct GrayEvidence {
     pub(crate) is_overdue: bool,
 }
 
-impl CopyTable {
+impl FetchTable {
     /// Applies rules 1 and 2 to the waits that count. A broker that is cut off in both directions
     /// appears twice: first as a follower, and then as a leader.
     pub(crate) fn blame(
@@ -107,21 +107,21 @@ impl CopyTable {
     /// Rule 1, for the standstills of one follower. Producers with acks=all send nothing more while
     /// they wait, so it is enough that other followers have the records that this one lacks.
     ///
-    /// If only one of these leaders is seen to work, and the follower copies from none, it is blamed
-    /// without certainty. Alerts name it, but its partitions wait for the deadline.
+    /// If only one of these leaders is seen to work, and the follower fetches from none, it is
+    /// blamed without certainty. Alerts name it, but its partitions wait for the deadline.
     fn slow_follower(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
         standstills.retain(|still| still.is_known);
         let mut with_working_leader = standstills.clone();
         with_working_leader.retain(|still| {
-            still.others_copy
+            still.others_fetch
                 || self
-                    .copying_after(still.since)
+                    .fetching_after(still.since)
                     .any(|pair| pair.leader == still.pair.leader && pair != still.pair)
         });
 
         if let [only] = with_working_leader.as_slice()
             && self
-                .copying_after(only.since)
+                .fetching_after(only.since)
                 .all(|pair| pair.follower != only.pair.follower)
         {
             return evidence_of(FindingKind::SlowFollower, &standstills, false);
@@ -131,13 +131,14 @@ impl CopyTable {
 
     /// Rule 2, for the standstills of one leader.
     ///
-    /// If the followers copy from no other leader, the network between all brokers may have failed.
-    /// A failover would then help no client, and would delete the records that only this leader has.
-    /// But they may also have nothing else to copy. So as long as no other leader waits for them,
-    /// this one is blamed without certainty, and a person gets the plan before the deadline.
+    /// If the followers fetch from no other leader, the network between all brokers may have
+    /// failed. A failover would then help no client, and would delete the records that only this
+    /// leader has. But they may also have nothing else to fetch. So as long as no other leader
+    /// waits for them, this one is blamed without certainty, and a person gets the plan before the
+    /// deadline.
     fn cut_off_leader(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
         standstills.retain(|still| {
-            self.copying_after(still.since)
+            self.fetching_after(still.since)
                 .all(|pair| pair.leader != still.pair.leader)
         });
 
@@ -146,7 +147,7 @@ impl CopyTable {
         for still in &standstills {
             let is_elsewhere =
                 |pair: Pair| pair.follower == still.pair.follower && pair != still.pair;
-            if self.copying_after(still.since).any(is_elsewhere) {
+            if self.fetching_after(still.since).any(is_elsewhere) {
                 working_followers += 1;
             } else {
                 fails_elsewhere |= self.waits.keys().copied().any(is_elsewhere);
@@ -160,19 +161,19 @@ impl CopyTable {
         evidence_of(FindingKind::FollowersCutOff, &standstills, is_certain)
     }
 
-    /// Returns whether a pair has copied since a wait began. Records that were already on their way
-    /// do not count.
-    fn has_copied(&self, pair: Pair, since: Timestamp) -> bool {
-        self.copied_after
+    /// Returns whether a pair has fetched since a wait began. Records that were already on their
+    /// way do not count.
+    fn has_fetched(&self, pair: Pair, since: Timestamp) -> bool {
+        self.fetched_after
             .get(&pair)
-            .is_some_and(|at| *at >= since.plus(COPIED_WITHIN))
+            .is_some_and(|at| *at >= since.plus(REPLICATED_WITHIN))
     }
 
-    /// Returns the pairs for which [`Self::has_copied`] holds.
-    fn copying_after(&self, since: Timestamp) -> impl Iterator<Item = Pair> {
-        self.copied_after
+    /// Returns the pairs for which [`Self::has_fetched`] holds.
+    fn fetching_after(&self, since: Timestamp) -> impl Iterator<Item = Pair> {
+        self.fetched_after
             .iter()
-            .filter(move |(_, at)| **at >= since.plus(COPIED_WITHIN))
+            .filter(move |(_, at)| **at >= since.plus(REPLICATED_WITHIN))
             .map(|(pair, _)| *pair)
     }
 
@@ -184,7 +185,7 @@ impl CopyTable {
                 standstills.push(Standstill {
                     pair,
                     since,
-                    others_copy: counted.iter().any(|(_, wait)| wait.others_copy),
+                    others_fetch: counted.iter().any(|(_, wait)| wait.others_fetch),
                     is_known: counted.iter().any(|(_, wait)| wait.is_known),
                     partitions: counted.iter().map(|(id, _)| **id).collect(),
                 });
@@ -221,7 +222,7 @@ impl Readings {
     /// `epochs_settled_at` says until when followers may be looking for a partition's new leader.
     /// `works_since` gives the end of a broker's last pause or lag in the metadata log, and `None`
     /// while it is silent. Such a broker has a finding of its own.
-    pub(crate) fn copying_votes(
+    pub(crate) fn fetching_votes(
         &self,
         now: Timestamp,
         epochs_settled_at: &BTreeMap<PartitionId, Timestamp>,
@@ -239,7 +240,7 @@ impl Readings {
 
         // A broker has one vote against it. If it fails in both roles, it loses its leadership first.
         let mut votes = BTreeMap::new();
-        for (broker, evidence) in self.copy_table.blame(|_, id| counted.contains(id)) {
+        for (broker, evidence) in self.fetch_table.blame(|_, id| counted.contains(id)) {
             let asks_person =
                 evidence.kind.lacks_followers() && now.since(evidence.since) >= PROOF_AWAITED_FOR;
             if evidence.is_certain || asks_person {
@@ -288,7 +289,7 @@ impl Readings {
 
             // After a repair, the connections of a broker resume one by one. For a moment, it looks
             // as if the other end of the last ones were to blame.
-            if let Some(resumed_at) = self.copy_table.resumed_at.get(broker) {
+            if let Some(resumed_at) = self.fetch_table.resumed_at.get(broker) {
                 from = from.max(*resumed_at);
             }
             if let Some(unfenced_at) = self.unfenced_at.get(broker) {
@@ -317,7 +318,7 @@ impl Readings {
         let still_min = self
             .stuck_deadline()
             .unwrap_or(SETTLES_WITHIN)
-            .saturating_sub(COPIED_WITHIN / 2);
+            .saturating_sub(REPLICATED_WITHIN / 2);
 
         self.partitions_that_wait()
             .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
@@ -328,7 +329,7 @@ impl Readings {
                     &waiting.id,
                     waiting.partition,
                     &waiting.followers,
-                    waiting.others_copy,
+                    waiting.others_fetch,
                 );
                 (waiting, remedies)
             })
@@ -340,7 +341,7 @@ impl Readings {
         id: &PartitionId,
         partition: &Partition,
         followers: &[BrokerId],
-        others_copy: bool,
+        others_fetch: bool,
     ) -> Vec<StuckRemedy> {
         // A follower that only tries to join the ISR can neither lead nor be taken out.
         if followers
@@ -360,7 +361,7 @@ impl Readings {
 
         match followers {
             // The leader must never be left alone in the ISR, because it may be the cause.
-            [only] if are_enough && working > 1 && others_copy => {
+            [only] if are_enough && working > 1 && others_fetch => {
                 vec![StuckRemedy::RemoveFromIsr(*only)]
             }
             // Kafka will drop them all. Electing one would restart Kafka's timer for the others.
@@ -379,7 +380,7 @@ impl Readings {
     ) -> BTreeMap<(BrokerId, FindingKind), GrayEvidence> {
         let mut votes = BTreeMap::new();
         for (waiting, remedies) in self.stuck_partitions() {
-            // A broker that has just woken up gets some seconds to copy.
+            // A broker that has just woken up gets some seconds to fetch.
             let runs = |broker| works_since(broker).is_some_and(|at| waiting.has_lasted_from(at));
             if !runs(waiting.leader) {
                 continue;
@@ -437,13 +438,13 @@ impl Readings {
             .collect();
 
         keep_common_follower(&mut waiting);
-        self.find_copying_followers(&mut waiting);
+        self.find_fetching_followers(&mut waiting);
         waiting.into_iter()
     }
 
-    /// Returns whether the follower runs but does not copy the partition.
+    /// Returns whether the follower runs but does not fetch the partition.
     pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
-        let mut pairs = self.copy_table.waits.iter();
+        let mut pairs = self.fetch_table.waits.iter();
         pairs.any(|(pair, waits)| pair.follower == follower && waits.contains_key(partition))
     }
 
@@ -451,7 +452,7 @@ impl Readings {
     /// without certainty.
     pub fn follower_to_blame(&self, leader: BrokerId) -> Option<BrokerId> {
         let mut own = self
-            .copy_table
+            .fetch_table
             .waits
             .keys()
             .filter(|pair| pair.leader == leader);
@@ -460,13 +461,13 @@ impl Readings {
         };
 
         let blamed = self
-            .copy_table
+            .fetch_table
             .blame(|pair, _| pair.follower == only.follower);
         blamed.first().map(|(follower, _)| *follower)
     }
 
-    /// Notes from which leaders a broker has copied. Must be called after each of its readings.
-    pub(super) fn note_copying(&mut self, follower: BrokerId) {
+    /// Notes from which leaders a broker has fetched. Must be called after each of its readings.
+    pub(super) fn note_fetches(&mut self, follower: BrokerId) {
         let (Some(current), Some(logs)) = (&self.metadata, self.log_end_offsets.get(&follower))
         else {
             return;
@@ -482,7 +483,7 @@ impl Readings {
                 && replica.has_grown_under_leader(partition)
             {
                 let pair = Pair { leader, follower };
-                let known = self.copy_table.copied_after.entry(pair).or_default();
+                let known = self.fetch_table.fetched_after.entry(pair).or_default();
                 *known = grew_after.max(*known);
             }
         }
@@ -493,9 +494,9 @@ impl Readings {
         let Some(metadata) = self.metadata() else {
             return;
         };
-        let mut all = self.copy_table.waits.clone();
+        let mut all = self.fetch_table.waits.clone();
 
-        // Writes no longer wait for a follower that has left the ISR, but it still does not copy.
+        // Writes no longer wait for a follower that has left the ISR, but it still does not fetch.
         for (pair, waits) in &mut all {
             waits.retain(|id, _| {
                 metadata.partitions.get(id).is_some_and(|partition| {
@@ -509,7 +510,7 @@ impl Readings {
         for waiting in self.partitions_that_wait() {
             let wait = Wait {
                 since: waiting.since,
-                others_copy: waiting.others_copy,
+                others_fetch: waiting.others_fetch,
                 is_known: waiting.is_cause_known(),
             };
             for pair in waiting.pairs() {
@@ -517,29 +518,29 @@ impl Readings {
             }
         }
 
-        // A fenced broker has another failure, and may only need time to copy when it returns.
+        // A fenced broker has another failure, and may only need time to fetch when it returns.
         all.retain(|pair, waits| !waits.is_empty() && metadata.is_active(pair.follower));
-        let before = std::mem::replace(&mut self.copy_table.waits, all);
+        let before = std::mem::replace(&mut self.fetch_table.waits, all);
         self.note_resumed_pairs(before);
     }
 
-    /// Notes which of the pairs that were known to stand still have ended that by copying.
+    /// Notes which of the pairs that were known to stand still have ended that by fetching.
     fn note_resumed_pairs(&mut self, before: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>) {
         for (pair, waits) in before {
-            if self.copy_table.waits.contains_key(&pair) {
+            if self.fetch_table.waits.contains_key(&pair) {
                 continue;
             }
 
             let read_at = waits
                 .iter()
-                .filter(|(_, wait)| wait.is_known && self.copy_table.has_copied(pair, wait.since))
+                .filter(|(_, wait)| wait.is_known && self.fetch_table.has_fetched(pair, wait.since))
                 .filter_map(|(id, _)| Some(self.log_end_offset(id, pair.follower)?.1))
                 .max();
             let Some(read_at) = read_at else { continue };
 
             // Connections that stall and resume in turn must not excuse a broker for ever.
             for broker in [pair.leader, pair.follower] {
-                let resumed_at = self.copy_table.resumed_at.entry(broker).or_insert(read_at);
+                let resumed_at = self.fetch_table.resumed_at.entry(broker).or_insert(read_at);
                 if read_at.since(*resumed_at) >= PERSISTENT_AFTER {
                     *resumed_at = read_at;
                 }
@@ -547,13 +548,14 @@ impl Readings {
         }
     }
 
-    /// Marks the partitions in which one follower stands still, while another one is known to copy.
+    /// Marks the partitions in which one follower stands still, while another one is known to
+    /// fetch.
     ///
     /// A complete log shows that, with two exceptions. A former leader has its last records without
     /// any fetch. And if another partition waits for all its followers, the leader may have been cut
     /// off just after it had sent the record. Without these exceptions, Tanist takes the healthy
     /// follower of a cut-off leader out of the ISR instead of electing it.
-    fn find_copying_followers(&self, all: &mut [WaitingPartition<'_>]) {
+    fn find_fetching_followers(&self, all: &mut [WaitingPartition<'_>]) {
         let leaders_without_followers: BTreeSet<BrokerId> = all
             .iter()
             .filter(|waiting| waiting.are_behind && waiting.followers.len() > 1)
@@ -573,7 +575,7 @@ impl Readings {
                 .copied()
                 .filter(|member| *member != leader && !waiting.followers.contains(member));
 
-            waiting.others_copy = others.any(|follower| {
+            waiting.others_fetch = others.any(|follower| {
                 let is_log_old = self
                     .log_end_offsets
                     .get(&follower)
@@ -581,8 +583,8 @@ impl Readings {
                 let is_log_proof = !is_log_old && !leaders_without_followers.contains(&leader);
                 is_log_proof
                     || self
-                        .copy_table
-                        .has_copied(Pair { leader, follower }, waiting.since)
+                        .fetch_table
+                        .has_fetched(Pair { leader, follower }, waiting.since)
             });
         }
     }
@@ -622,30 +624,30 @@ mod tests {
     use tanist_failover::fixture::partition;
 
     /// Returns the blame for these pairs of a leader and a follower. `?` marks an uncertain one.
-    fn blame(stand_still: &[(i32, i32)], copy: &[(i32, i32)]) -> Vec<String> {
-        blame_if_known(true, stand_still, copy)
+    fn blame(stand_still: &[(i32, i32)], fetching: &[(i32, i32)]) -> Vec<String> {
+        blame_if_known(true, stand_still, fetching)
     }
 
     fn blame_if_known(
         is_known: bool,
         stand_still: &[(i32, i32)],
-        copy: &[(i32, i32)],
+        fetching: &[(i32, i32)],
     ) -> Vec<String> {
         let wait = Wait {
             since: Timestamp(0),
-            others_copy: false,
+            others_fetch: false,
             is_known,
         };
-        let mut table = CopyTable::default();
+        let mut table = FetchTable::default();
         for brokers in stand_still {
             table
                 .waits
                 .insert(pair(*brokers), [(partition(0), wait)].into());
         }
-        for brokers in copy {
+        for brokers in fetching {
             table
-                .copied_after
-                .insert(pair(*brokers), wait.since.plus(COPIED_WITHIN));
+                .fetched_after
+                .insert(pair(*brokers), wait.since.plus(REPLICATED_WITHIN));
         }
 
         let mut blamed = Vec::new();
@@ -664,7 +666,7 @@ mod tests {
     }
 
     #[test]
-    fn follower_is_blamed_if_others_copy_from_its_leaders() {
+    fn follower_is_blamed_if_others_fetch_from_its_leaders() {
         let still = [(1, 3), (2, 3)];
         assert_eq!(blame(&still, &[(1, 2), (2, 1)]), ["b3 SlowFollower"]);
         assert_eq!(blame(&still, &[(1, 2)]), ["b3 SlowFollower?"]);
@@ -679,7 +681,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_is_blamed_if_its_followers_copy_from_others() {
+    fn leader_is_blamed_if_its_followers_fetch_from_others() {
         let still = [(1, 2), (1, 3)];
         assert_eq!(blame(&still, &[(2, 3), (3, 2)]), ["b1 FollowersCutOff"]);
         assert_eq!(blame(&still, &[(2, 3)]), ["b1 FollowersCutOff?"]);

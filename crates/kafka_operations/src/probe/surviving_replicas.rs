@@ -1,4 +1,4 @@
-//! Reads the surviving copies of partitions without a leader, so that people can recover them.
+//! Reads the surviving replicas of partitions without a leader, so that people can recover them.
 //!
 //! Only a leader tells its epochs when asked. Other replicas reveal them in their response to a
 //! `Fetch`, one epoch at a time (`docs/internals/kafka-behaviour.md`).
@@ -11,13 +11,13 @@ use kafka_protocol::ResponseError;
 use crate::{Client, FetchedEpochEnd, Network, Purpose, Reply, Request, is_denial};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::recovery::SurvivingCopy;
+use tanist_model::change::recovery::SurvivingReplica;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyResponse, Fact, LogEndOffset, OffsetsReading,
+    Fact, LogEndOffset, OffsetsReading, ReplicaResponse, SurvivingReplicasReading,
 };
 
-/// What a broker has told about its copies, with the leader epoch for which each response holds.
-pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyResponse)>;
+/// What a broker has told about its replicas, with the leader epoch for which each response holds.
+pub(super) type KnownReplicas = BTreeMap<PartitionId, (LeaderEpoch, ReplicaResponse)>;
 
 /// One broker's partitions without a leader.
 pub(super) struct LeaderlessLogs {
@@ -54,37 +54,37 @@ impl<N: Network> Client<N> {
         })
     }
 
-    /// Reports and returns a broker's copies of the partitions without a leader. Their log end
+    /// Reports and returns a broker's replicas of the partitions without a leader. Their log end
     /// offsets were requested at `sent_at`.
     ///
-    /// No log grows without a leader, so the copies in `known` are not read again.
-    pub(super) async fn read_copies(
+    /// No log grows without a leader, so the replicas in `known` are not read again.
+    pub(super) async fn read_surviving_replicas(
         &self,
         broker: BrokerId,
         sent_at: Timestamp,
         logs: LeaderlessLogs,
-        known: &KnownCopies,
-    ) -> Arc<KnownCopies> {
-        let mut copies = KnownCopies::new();
+        known: &KnownReplicas,
+    ) -> Arc<KnownReplicas> {
+        let mut replicas = KnownReplicas::new();
         let mut searches = BTreeMap::new();
         for (id, epoch) in logs.epochs {
             let earlier = known.get(&id).filter(|(read_in, _)| *read_in == epoch);
             let Some(log_end_offsets) = &logs.log_end_offsets else {
-                // A broker that is slow for a moment still has its copy. If that were forgotten, a
-                // plan would elect a worse one, and Kafka would erase the better one.
-                copies.insert(
+                // A broker that is slow for a moment still has its replica. If that were forgotten,
+                // a plan would elect a worse one, and Kafka would erase the better one.
+                replicas.insert(
                     id,
                     earlier
                         .cloned()
-                        .unwrap_or((epoch, CopyResponse::NoResponse)),
+                        .unwrap_or((epoch, ReplicaResponse::NoResponse)),
                 );
                 continue;
             };
             let Some(log_end_offset) = log_end_offsets.get(&id) else {
-                copies.insert(id, (epoch, CopyResponse::NoResponse));
+                replicas.insert(id, (epoch, ReplicaResponse::NoResponse));
                 continue;
             };
-            // A broker that knows another epoch may still copy or accept records.
+            // A broker that knows another epoch may still fetch or accept records.
             if log_end_offset
                 .leader_epoch
                 .is_some_and(|applied| applied != epoch)
@@ -93,10 +93,10 @@ impl<N: Network> Client<N> {
             }
 
             match earlier {
-                Some(same @ (_, CopyResponse::Described(copy)))
-                    if copy.log_end_offset == log_end_offset.offset =>
+                Some(same @ (_, ReplicaResponse::Described(replica)))
+                    if replica.log_end_offset == log_end_offset.offset =>
                 {
-                    copies.insert(id, same.clone());
+                    replicas.insert(id, same.clone());
                 }
                 _ => {
                     searches.insert(id, EpochSearch::new(broker, epoch, log_end_offset.offset));
@@ -104,19 +104,19 @@ impl<N: Network> Client<N> {
             }
         }
 
-        copies.extend(self.search_epochs(broker, searches).await);
+        replicas.extend(self.search_epochs(broker, searches).await);
         if logs.log_end_offsets.is_some() {
-            self.add_open_transactions(broker, &mut copies).await;
+            self.add_open_transactions(broker, &mut replicas).await;
         }
 
-        let copies = Arc::new(copies);
-        let reading = CopiesReading {
+        let replicas = Arc::new(replicas);
+        let reading = SurvivingReplicasReading {
             broker,
             sent_at,
-            copies: Arc::clone(&copies),
+            replicas: Arc::clone(&replicas),
         };
-        self.network.report(Fact::Copies(reading)).await;
-        copies
+        self.network.report(Fact::SurvivingReplicas(reading)).await;
+        replicas
     }
 
     /// Runs all searches together, with one request for each round. Leaves out those that fail.
@@ -124,20 +124,20 @@ impl<N: Network> Client<N> {
         &self,
         broker: BrokerId,
         mut searches: BTreeMap<PartitionId, EpochSearch>,
-    ) -> KnownCopies {
-        let mut copies = KnownCopies::new();
+    ) -> KnownReplicas {
+        let mut replicas = KnownReplicas::new();
         loop {
             let mut questions = BTreeMap::new();
             for (id, search) in &searches {
                 if let Some(epoch) = search.next_question() {
                     questions.insert(*id, epoch);
                 } else {
-                    let response = CopyResponse::Described(search.copy.clone());
-                    copies.insert(*id, (search.present_epoch, response));
+                    let response = ReplicaResponse::Described(search.replica.clone());
+                    replicas.insert(*id, (search.present_epoch, response));
                 }
             }
             if questions.is_empty() {
-                return copies;
+                return replicas;
             }
 
             self.known.count_request(broker, self.network.now());
@@ -145,7 +145,7 @@ impl<N: Network> Client<N> {
             let Ok(Reply::FetchedEpochEnds(responses)) =
                 self.probe(broker, Purpose::Offsets, request).await
             else {
-                return copies;
+                return replicas;
             };
 
             searches.retain(|id, search| {
@@ -153,7 +153,7 @@ impl<N: Network> Client<N> {
                     Some(Ok(end)) => search.take_response(Some(*end)),
                     Some(Err(ResponseError::OffsetOutOfRange)) => search.take_response(None),
                     Some(Err(code)) if is_denial(*code) => {
-                        copies.insert(*id, (search.present_epoch, CopyResponse::Denied));
+                        replicas.insert(*id, (search.present_epoch, ReplicaResponse::Denied));
                         return false;
                     }
                     Some(Err(_)) | None => return false,
@@ -164,10 +164,10 @@ impl<N: Network> Client<N> {
     }
 
     /// Without a response, the transactions stay unknown until the next round, and plans say so.
-    async fn add_open_transactions(&self, broker: BrokerId, copies: &mut KnownCopies) {
-        let described: Vec<PartitionId> = copies
+    async fn add_open_transactions(&self, broker: BrokerId, replicas: &mut KnownReplicas) {
+        let described: Vec<PartitionId> = replicas
             .iter()
-            .filter(|(_, (_, response))| matches!(response, CopyResponse::Described(copy) if copy.open_transactions.is_none()))
+            .filter(|(_, (_, response))| matches!(response, ReplicaResponse::Described(replica) if replica.open_transactions.is_none()))
             .map(|(id, _)| *id)
             .collect();
         if described.is_empty() {
@@ -182,8 +182,8 @@ impl<N: Network> Client<N> {
         };
 
         for (id, starts) in open {
-            if let Some((_, CopyResponse::Described(copy))) = copies.get_mut(&id) {
-                copy.open_transactions = Some(starts.into_iter().collect());
+            if let Some((_, ReplicaResponse::Described(replica))) = replicas.get_mut(&id) {
+                replica.open_transactions = Some(starts.into_iter().collect());
             }
         }
     }
@@ -195,7 +195,7 @@ impl<N: Network> Client<N> {
 struct EpochSearch {
     present_epoch: LeaderEpoch,
     /// What is known so far. Its `last_epoch` is the highest one whose end the replica has told.
-    copy: SurvivingCopy,
+    replica: SurvivingReplica,
     /// The lowest epoch that is known to be newer than the log.
     too_new: i32,
     has_epoch_start: bool,
@@ -206,7 +206,7 @@ impl EpochSearch {
     fn new(broker: BrokerId, present_epoch: LeaderEpoch, log_end_offset: Offset) -> Self {
         Self {
             present_epoch,
-            copy: SurvivingCopy {
+            replica: SurvivingReplica {
                 broker,
                 last_epoch: None,
                 last_epoch_start: Offset(0),
@@ -224,15 +224,15 @@ impl EpochSearch {
         }
     }
 
-    /// Returns the epoch whose end is needed next, or `None` when the copy is known.
+    /// Returns the epoch whose end is needed next, or `None` when the replica is known.
     fn next_question(&self) -> Option<LeaderEpoch> {
-        let lowest_open = self.copy.last_epoch.map_or(0, |epoch| epoch.0 + 1);
+        let lowest_open = self.replica.last_epoch.map_or(0, |epoch| epoch.0 + 1);
         if lowest_open < self.too_new {
             return Some(LeaderEpoch(lowest_open.midpoint(self.too_new)));
         }
 
         // The last epoch begins where the one before ends.
-        let last = self.copy.last_epoch?;
+        let last = self.replica.last_epoch?;
         (last.0 > 0 && !self.has_epoch_start).then_some(LeaderEpoch(last.0 - 1))
     }
 
@@ -242,13 +242,13 @@ impl EpochSearch {
             return;
         };
 
-        if self.copy.last_epoch.is_some_and(|last| asked < last) {
-            self.copy.last_epoch_start =
-                response.map_or(self.copy.log_end_offset, |response| response.end);
+        if self.replica.last_epoch.is_some_and(|last| asked < last) {
+            self.replica.last_epoch_start =
+                response.map_or(self.replica.log_end_offset, |response| response.end);
             self.has_epoch_start = true;
         } else if let Some(response) = response {
-            self.copy.last_epoch = Some(asked);
-            self.copy.high_watermark = response.high_watermark;
+            self.replica.last_epoch = Some(asked);
+            self.replica.high_watermark = response.high_watermark;
         } else {
             self.too_new = asked.0;
         }
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     /// Searches a log whose epoch `last` has the offsets from 70 to 100.
-    fn search(last: i32, present: i32) -> (SurvivingCopy, usize) {
+    fn search(last: i32, present: i32) -> (SurvivingReplica, usize) {
         let mut search = EpochSearch::new(BrokerId(1), LeaderEpoch(present), Offset(100));
         let mut rounds = 0;
         while let Some(LeaderEpoch(asked)) = search.next_question() {
@@ -272,17 +272,17 @@ mod tests {
             search.take_response((asked <= last).then_some(response));
             rounds += 1;
         }
-        (search.copy, rounds)
+        (search.replica, rounds)
     }
 
     #[test]
     fn every_last_epoch_is_found_in_a_few_rounds() {
         for present in 1..64 {
             for last in 0..present {
-                let (copy, rounds) = search(last, present);
-                assert_eq!(copy.last_epoch, Some(LeaderEpoch(last)));
-                assert_eq!(copy.last_epoch_start.0, if last == 0 { 0 } else { 70 });
-                assert_eq!(copy.high_watermark, Offset(90));
+                let (replica, rounds) = search(last, present);
+                assert_eq!(replica.last_epoch, Some(LeaderEpoch(last)));
+                assert_eq!(replica.last_epoch_start.0, if last == 0 { 0 } else { 70 });
+                assert_eq!(replica.high_watermark, Offset(90));
                 assert!(rounds <= 7, "{rounds} rounds for {last} of {present}");
             }
         }
@@ -292,6 +292,6 @@ mod tests {
     fn empty_log_has_no_epoch() {
         let search = EpochSearch::new(BrokerId(1), LeaderEpoch(9), Offset(0));
         assert_eq!(search.next_question(), None);
-        assert_eq!(search.copy.last_epoch, None);
+        assert_eq!(search.replica.last_epoch, None);
     }
 }
