@@ -168,7 +168,7 @@ pub enum InjectedBug {
     /// After a failure, the logs of all followers seem equally long.
     HidesLag,
     /// Followers seem to have replicated all records of their leaders.
-    HidesGaps,
+    HidesMissingRecords,
     /// Kafka commits records with a single in-sync replica and allows unclean elections.
     UncleanKafka,
 }

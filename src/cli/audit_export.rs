@@ -225,7 +225,7 @@ impl Respondent for Export {
             _ => {}
         }
 
-        Ok(match self.reader.with_missing_records(answer).await {
+        Ok(match self.reader.with_missing_audit_records(answer).await {
             OperatorResponse::Incomplete {
                 answer,
                 mut missing,

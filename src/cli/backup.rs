@@ -19,7 +19,7 @@ use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
 use tanist_controller::state::State;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::export::{ExportCheck, from_line, gap_from_line, verify_export};
 use tanist_model::basics::chain::{ChainHead, sha256};
@@ -95,7 +95,7 @@ impl Backup {
     /// Says what it has, and which records it lacks.
     pub(super) fn summary(&self, format: OutputFormat) -> String {
         let Self { state, digest, .. } = self;
-        let missing = MissingRecords {
+        let missing = MissingAuditRecords {
             gaps: state.audit_gaps.clone(),
             unstored_from: None,
             is_unreadable: false,
@@ -103,7 +103,7 @@ impl Backup {
 
         match format {
             OutputFormat::Table => {
-                let mut lines = render::missing_records(&missing);
+                let mut lines = render::missing_audit_records(&missing);
                 if !missing.gaps.is_empty() {
                     lines.push(
                         "Without these records, only the digest shows an edited state.".into(),

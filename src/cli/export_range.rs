@@ -21,7 +21,7 @@ use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 use tanist_platform::clock;
 use tanist_text::render::audit::audit_list::unreadable_text;
-use tanist_text::render::missing_records;
+use tanist_text::render::missing_audit_records;
 
 pub(super) struct ExportRange {
     pub(super) first: RecordIndex,
@@ -163,7 +163,7 @@ async fn find(
     let answer = node.ask(&RequestBody::AuditList(Box::new(search))).await?;
     let gaps = match &answer {
         OperatorResponse::Incomplete { missing, .. } if missing.unstored_from.is_some() => {
-            bail!(no_export(missing_records(missing).join(" ")));
+            bail!(no_export(missing_audit_records(missing).join(" ")));
         }
         OperatorResponse::Incomplete { missing, .. } => missing.gaps.clone(),
         _ => Vec::new(),

@@ -24,7 +24,7 @@ use tanist_change_planner::write_reassignment;
 use tanist_model::answer::replication::PartitionView;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::restart_check::RestartObjection;
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::kafka::metadata::ClusterMetadata;
@@ -182,7 +182,7 @@ pub(super) async fn export_csv(
 ) -> anyhow::Result<ExitStatus> {
     out.write_all(CSV_HEADER.as_bytes())?;
 
-    let mut lacks = MissingRecords::default();
+    let mut lacks = MissingAuditRecords::default();
     let mut next = Some(search.for_export());
     while let Some(search) = next {
         let answer = node.ask(&RequestBody::AuditList(Box::new(search))).await?;
@@ -208,7 +208,7 @@ pub(super) async fn export_csv(
     out.write_all(csv_missing_rows(&lacks).as_bytes())?;
     if lacks.unstored_from.is_some() {
         let status = ExitStatus::No;
-        let message = tanist_text::render::missing_records(&lacks).join(" ");
+        let message = tanist_text::render::missing_audit_records(&lacks).join(" ");
         return Err(CommandError { status, message }.into());
     }
 
@@ -858,7 +858,7 @@ mod tests {
     #[tokio::test]
     async fn csv_ends_with_a_row_for_each_gap() {
         let node = node(|_| {
-            OperatorResponse::Records(Box::default()).with_notice(MissingRecords {
+            OperatorResponse::Records(Box::default()).with_notice(MissingAuditRecords {
                 gaps: vec![AuditGap {
                     after: ChainHead::GENESIS,
                     end: ChainHead::GENESIS.extend(b"1").extend(b"2"),

@@ -29,7 +29,7 @@ use super::page::site::Site;
 use super::routes::Sender;
 use crate::strict_json;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::basics::ids::{RecordIndex, RequestId};
 use tanist_model::operator::action::Action;
 use tanist_model::operator::audit_search::AuditSearch;
@@ -291,7 +291,7 @@ async fn records(
 
     // A client that reconnects before the first record continues here.
     let first = Event::default().id(last.0.to_string());
-    let start = (site, last, MissingRecords::default(), permit);
+    let start = (site, last, MissingAuditRecords::default(), permit);
     let stream = unfold(
         start,
         |(site, mut last, mut named, permit): (_, _, _, OwnedSemaphorePermit)| async move {
@@ -316,11 +316,11 @@ async fn records(
 fn new_events(
     answer: OperatorResponse,
     last: &mut RecordIndex,
-    named: &mut MissingRecords,
+    named: &mut MissingAuditRecords,
 ) -> Vec<Event> {
     let (answer, missing) = match answer {
         OperatorResponse::Incomplete { answer, missing } => (*answer, missing),
-        answer => (answer, MissingRecords::default()),
+        answer => (answer, MissingAuditRecords::default()),
     };
     // If the node cannot answer now, the next attempt continues at the same place.
     let OperatorResponse::Records(found) = answer else {
@@ -351,7 +351,7 @@ fn describe() -> Value {
     });
     let mut generator = settings.into_generator();
     let actions = generator.subschema_for::<Vec<Action>>().to_value();
-    let missing = generator.subschema_for::<MissingRecords>().to_value();
+    let missing = generator.subschema_for::<MissingAuditRecords>().to_value();
     let answers: Vec<Value> = variants::<OperatorResponse>(&mut generator)
         .into_iter()
         .map(|(kind, content, _)| {
@@ -542,13 +542,14 @@ mod tests {
     #[test]
     fn stream_names_missing_records_when_they_change() {
         let mut last = RecordIndex(5);
-        let mut named = MissingRecords::default();
+        let mut named = MissingAuditRecords::default();
         for (unstored, events) in [(None, 0), (Some(6), 1), (Some(6), 0), (None, 1)] {
-            let answer = OperatorResponse::Records(Box::default()).with_notice(MissingRecords {
-                gaps: Vec::new(),
-                unstored_from: unstored.map(RecordIndex),
-                is_unreadable: false,
-            });
+            let answer =
+                OperatorResponse::Records(Box::default()).with_notice(MissingAuditRecords {
+                    gaps: Vec::new(),
+                    unstored_from: unstored.map(RecordIndex),
+                    is_unreadable: false,
+                });
             assert_eq!(new_events(answer, &mut last, &mut named).len(), events);
         }
     }

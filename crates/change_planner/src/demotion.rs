@@ -13,7 +13,7 @@ use tanist_model::basics::risk::Risk;
 use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
-use tanist_model::failover::gap::Gap;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::kafka::metadata::has_same_brokers;
 
 impl Planner<'_> {
@@ -31,7 +31,7 @@ impl Planner<'_> {
             }
         }
 
-        let gaps = self.cluster.readings.gaps(&Default::default());
+        let missing_records = self.cluster.readings.missing_records(&Default::default());
         let mut changes = Vec::new();
         let mut kept = Vec::new();
         for (id, partition) in &metadata.partitions {
@@ -56,7 +56,9 @@ impl Planner<'_> {
                     let is_counted = led.contains_key(broker);
                     (
                         !is_leader,
-                        gaps.get(id, *broker).is_some_and(Gap::lags_beyond_limit),
+                        missing_records
+                            .get(id, *broker)
+                            .is_some_and(MissingRecords::lags_beyond_limit),
                         work.slow.contains(broker),
                         !is_preferred,
                         partitions_led,

@@ -236,7 +236,7 @@ impl Planner<'_> {
         let readings = self.cluster.readings;
         let lacking = readings
             .acknowledged_but_missing(id, elected)
-            .max(gap_to_others(elected, survivors));
+            .max(missing_compared_to_others(elected, survivors));
         if lacking > 0 {
             return Loss::AtLeast(lacking);
         }
@@ -264,17 +264,17 @@ impl Planner<'_> {
 
 /// Returns how many acknowledged records a replica certainly lacks, according to the high
 /// watermarks of the other replicas.
-fn gap_to_others(replica: &SurvivingReplica, survivors: &[&SurvivingReplica]) -> u64 {
-    let mut gap = 0;
+fn missing_compared_to_others(replica: &SurvivingReplica, survivors: &[&SurvivingReplica]) -> u64 {
+    let mut missing = 0;
     for other in survivors {
         let shared_until = if other.last_epoch > replica.last_epoch {
             replica.log_end_offset.min(other.last_epoch_start)
         } else {
             replica.log_end_offset
         };
-        gap = gap.max(other.high_watermark.0.saturating_sub(shared_until.0));
+        missing = missing.max(other.high_watermark.0.saturating_sub(shared_until.0));
     }
-    gap
+    missing
 }
 
 /// Returns why a recovery must stop, if a partition is no longer as its plan says. `None` for other

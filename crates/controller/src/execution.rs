@@ -3,7 +3,7 @@
 //! It decides nothing. The plan and the results of the steps determine which step is next. If a
 //! step fails, the plan stops, and the leader makes a new plan from a new snapshot (invariant 9).
 
-mod gap_read;
+mod lag_read;
 mod loss_count;
 pub(super) mod verification;
 
@@ -13,9 +13,9 @@ use std::time::Duration;
 use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
-use gap_read::GapRead;
+use lag_read::LagRead;
 use loss_count::LossCount;
-use tanist_failover::guard::{GapBudget, recheck};
+use tanist_failover::guard::{LossBudget, recheck};
 use tanist_failover::timing::{REPLICATED_WITHIN, TRIAL_TIMEOUT};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
@@ -95,8 +95,8 @@ pub(super) struct PlanExecution {
     /// Whether Tanist cannot replace a failed broker until this plan has ended.
     delays_a_failover: bool,
     /// The read for the next step, once it has begun.
-    gap_read: Option<GapRead>,
-    gap_budget: GapBudget,
+    lag_read: Option<LagRead>,
+    loss_budget: LossBudget,
     loss_count: LossCount,
     /// The brokers whose throttles the planner knew to be below their traffic.
     known_throttles: BTreeSet<BrokerId>,
@@ -106,7 +106,7 @@ pub(super) struct PlanExecution {
 enum ExecutionPhase {
     /// The next step can be sent.
     Next,
-    ReadingGaps,
+    ReadingLag,
     AwaitingStep(OperationId),
     /// The brokers apply the steps with the busiest partitions, until this time.
     HeadStart(Timestamp),
@@ -173,7 +173,7 @@ impl PlanExecution {
             timeline: Vec::new(),
             suspected_at,
             delays_a_failover: false,
-            gap_read: None,
+            lag_read: None,
             known_throttles: decision
                 .snapshot
                 .exhausted_throttles
@@ -181,7 +181,7 @@ impl PlanExecution {
                 .copied()
                 .collect(),
             loss_count: LossCount::default(),
-            gap_budget: GapBudget::new(decision.blocking_followers()),
+            loss_budget: LossBudget::new(decision.blocking_followers()),
         };
 
         execution.mark(suspected_at, FailoverStage::Suspected);
@@ -207,7 +207,7 @@ impl PlanExecution {
             ExecutionPhase::CountingLoss { since, due_at } => {
                 self.count_loss(context, since, due_at)
             }
-            ExecutionPhase::ReadingGaps => self.continue_after_gap_read(context),
+            ExecutionPhase::ReadingLag => self.continue_after_lag_read(context),
             ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
             // The busy partitions of another failed broker matter more than the idle ones of this
             // plan. The next plan takes them up, unless the failure is gray: without its busy
@@ -439,10 +439,10 @@ impl PlanExecution {
             return self.intent_expired(context, step.number);
         }
 
-        if self.gap_read.is_none() {
-            self.gap_read = GapRead::begin(context, &self.plan, step, &self.gap_budget);
-            if self.gap_read.is_some() {
-                self.phase = ExecutionPhase::ReadingGaps;
+        if self.lag_read.is_none() {
+            self.lag_read = LagRead::begin(context, &self.plan, step, &self.loss_budget);
+            if self.lag_read.is_some() {
+                self.phase = ExecutionPhase::ReadingLag;
                 return None;
             }
         }
@@ -454,10 +454,10 @@ impl PlanExecution {
         // because the actuator reads the partitions again before it moves their leaders (invariant
         // 7).
         let mut snapshot = context.assemble();
-        if let Some(read) = &self.gap_read {
+        if let Some(read) = &self.lag_read {
             let without_response = read.without_response(context);
-            snapshot.unknown_gaps = snapshot
-                .unknown_gaps
+            snapshot.missing_records_unknown = snapshot
+                .missing_records_unknown
                 .iter()
                 .chain(without_response)
                 .collect();
@@ -478,14 +478,14 @@ impl PlanExecution {
         }
         let policy = &context.options.policy;
         if self
-            .gap_budget
+            .loss_budget
             .spend(step, &self.plan, &snapshot, policy)
             .is_some()
         {
             return self.stop(
                 context,
                 step.number,
-                StepStatus::NotSent(NotSentReason::Gap),
+                StepStatus::NotSent(NotSentReason::MissingRecords),
             );
         }
 
@@ -529,8 +529,8 @@ impl PlanExecution {
         })
     }
 
-    fn continue_after_gap_read(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
-        let read = self.gap_read.as_ref()?;
+    fn continue_after_lag_read(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        let read = self.lag_read.as_ref()?;
         if !read.has_ended(context) {
             return self.must_give_way().then(|| self.give_way());
         }
@@ -827,7 +827,7 @@ impl PlanExecution {
             open_requests: self.open_requests.clone(),
             deleted: self.loss_count.deleted(),
             deleted_of_also_failed: self.loss_count.deleted_of_also_failed(&self.plan),
-            excess_records: self.gap_budget.used(),
+            excess_records: self.loss_budget.used(),
         })
     }
 
@@ -848,7 +848,7 @@ impl PlanExecution {
     }
 
     fn finish_step(&mut self, step: u16, status: StepStatus) {
-        self.gap_read = None;
+        self.lag_read = None;
         self.loss_count.finish_step(&status);
         self.step_outcomes.push(StepOutcome {
             step,

@@ -588,7 +588,7 @@ impl State {
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
         self.note_finding_of(decision, record.at);
-        self.note_gap(decision, record.at);
+        self.note_loss_left_to_person(decision, record.at);
         self.forget_temporary_orders(&decision.snapshot);
         self.note_review_wait(decision, record.at);
         if matches!(

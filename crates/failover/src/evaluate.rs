@@ -168,7 +168,7 @@ pub fn evaluate_together(
         GuardRuling::Held(objections) => !objections.iter().all(Objection::is_temporary),
         ruling => ruling
             .blocking_followers()
-            .is_some_and(BlockingFollowers::has_gap),
+            .is_some_and(BlockingFollowers::may_lack_records),
     };
     if holds_back_others {
         return None;
@@ -438,8 +438,8 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         metadata: Arc::new(metadata),
         log_end_offsets: snapshot.log_end_offsets.for_partitions(&partitions),
         fresh_log_end_offsets: snapshot.fresh_log_end_offsets.for_partitions(&partitions),
-        gaps: snapshot.gaps.for_partitions(&partitions),
-        unknown_gaps: snapshot.unknown_gaps.clone(),
+        missing_records: snapshot.missing_records.for_partitions(&partitions),
+        missing_records_unknown: snapshot.missing_records_unknown.clone(),
         records_in_per_sec: snapshot.records_in_per_sec.for_partitions(&partitions),
         bytes_in_per_sec: snapshot.bytes_in_per_sec.for_partitions(&partitions),
         transaction_log_bytes: snapshot.transaction_log_bytes.for_partitions(&partitions),

@@ -38,7 +38,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
 use tanist_model::failover::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::gap::Gap;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEndOffset, MetadataLag,
     MetadataLagState, MetadataReading, OffsetsReading, ProbeError, ProbeKind, Reachability,
@@ -200,8 +200,8 @@ impl SnapshotBuilder {
             loads: BTreeMap::new(),
             log_end_offsets: PerReplica::default(),
             fresh_log_end_offsets: PerReplica::default(),
-            gaps: PerReplica::default(),
-            unknown_gaps: Default::default(),
+            missing_records: PerReplica::default(),
+            missing_records_unknown: Default::default(),
             records_in_per_sec: PerReplica::default(),
             bytes_in_per_sec: PerReplica::default(),
             reassigning: BTreeSet::new(),
@@ -347,7 +347,9 @@ impl SnapshotBuilder {
             [node, "pauses", broker, count] => self.observation(node, broker, |observation| {
                 observation.long_pauses = count.parse().unwrap()
             }),
-            ["gap", range, broker, records, "lag", lag] => self.gap(range, broker, records, lag),
+            ["missing-records", range, broker, records, "lag", lag] => {
+                self.missing_records(range, broker, records, lag)
+            }
             [node, "slow-responses", broker, delay] => {
                 self.observation(node, broker, |observation| {
                     observation.slow_responses = Some(span(delay))
@@ -577,16 +579,22 @@ impl SnapshotBuilder {
     }
 
     /// Each partition may lack 100 records.
-    fn gap(&mut self, range: &str, broker: &str, records: &str, lag: &str) -> Option<()> {
+    fn missing_records(
+        &mut self,
+        range: &str,
+        broker: &str,
+        records: &str,
+        lag: &str,
+    ) -> Option<()> {
         let broker = broker.parse().ok()?;
-        let gap = Gap {
+        let missing = MissingRecords {
             records: records.parse().ok()?,
             lag_records: lag.parse().ok()?,
             limit_records: 100,
         };
         self.snapshot
-            .gaps
-            .extend(numbers(range).map(|number| (partition(number), broker, gap)));
+            .missing_records
+            .extend(numbers(range).map(|number| (partition(number), broker, missing)));
         Some(())
     }
 

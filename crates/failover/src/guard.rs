@@ -6,7 +6,7 @@
 
 mod context;
 mod fetching;
-mod gaps;
+mod missing_records;
 mod moves;
 mod steps;
 
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::context::{
     GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
 };
-use self::gaps::{GapRuling, PlanGaps};
+use self::missing_records::{LossRuling, PlanLoss};
 use super::policy::{Mode, Policy};
 use super::timing::REPLICATED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -60,7 +60,7 @@ type Objections = BTreeSet<Objection>;
 /// and [`GuardRuling::NeedsApproval`]. In mode `observe`, the ruling says what mode `auto` would
 /// do, so `Allowed` alone does not mean that the plan runs.
 ///
-/// The ruling is valid only for this snapshot. Call [`recheck`] and [`GapBudget::spend`] before
+/// The ruling is valid only for this snapshot. Call [`recheck`] and [`LossBudget::spend`] before
 /// sending each step.
 pub fn guard(
     plan: &Plan,
@@ -91,15 +91,15 @@ pub fn guard(
         objections.insert(Objection::ClusterStateChanged);
     }
 
-    let mut gap = None;
-    match gaps::check_plan(plan, &context) {
-        GapRuling::WithinLimit => {}
-        GapRuling::LeftToPerson(followers) => gap = Some(followers),
-        GapRuling::Held(objection) => objections.extend([objection]),
+    let mut loss = None;
+    match missing_records::check_plan(plan, &context) {
+        LossRuling::WithinLimit => {}
+        LossRuling::LeftToPerson(followers) => loss = Some(followers),
+        LossRuling::Held(objection) => objections.extend([objection]),
     }
 
     if objections.is_empty() {
-        required_approval(plan, gap, &context)
+        required_approval(plan, loss, &context)
     } else {
         GuardRuling::Held(objections.into_iter().collect())
     }
@@ -141,13 +141,13 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
 
 /// What is left of the limit for deleted records while a plan runs.
 #[derive(Debug)]
-pub struct GapBudget {
+pub struct LossBudget {
     approved: Option<ElectionObstacle>,
     /// What each step that has passed uses. A step is checked again if its intent has expired.
     excess_by_step: BTreeMap<u16, u64>,
 }
 
-impl GapBudget {
+impl LossBudget {
     /// `approved` is what a person was shown before approving the plan.
     pub fn new(approved: Option<&BlockingFollowers>) -> Self {
         Self {
@@ -165,11 +165,11 @@ impl GapBudget {
         policy: &Policy,
     ) -> Option<Objection> {
         self.excess_by_step.remove(&step.number);
-        let mut gaps = PlanGaps::of(plan, Some(step), &GuardContext { snapshot, policy });
-        gaps.add_earlier_excess(self.used());
+        let mut loss = PlanLoss::of(plan, Some(step), &GuardContext { snapshot, policy });
+        loss.add_earlier_excess(self.used());
 
-        let excess = gaps.excess_records();
-        let objection = gaps.objection(plan, self.approved);
+        let excess = loss.excess_records();
+        let objection = loss.objection(plan, self.approved);
         if objection.is_none() {
             self.excess_by_step.insert(step.number, excess);
         }
@@ -178,7 +178,7 @@ impl GapBudget {
 
     /// Returns whether a person has lifted the limit for this plan.
     pub fn is_loss_approved(&self) -> bool {
-        self.approved == Some(ElectionObstacle::Gap)
+        self.approved == Some(ElectionObstacle::MissingRecords)
     }
 
     /// Returns how much of the limit the steps of this plan have used.
@@ -200,7 +200,7 @@ pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Obje
 
 fn required_approval(
     plan: &Plan,
-    gap: Option<BlockingFollowers>,
+    loss: Option<BlockingFollowers>,
     context: &GuardContext<'_>,
 ) -> GuardRuling {
     let policy = context.policy;
@@ -210,7 +210,7 @@ fn required_approval(
         .map(|step| step.action.risk())
         .fold(plan.risk, Risk::max);
 
-    let blocking_followers = gap.or_else(|| fetching::left_to_person(plan, context));
+    let blocking_followers = loss.or_else(|| fetching::left_to_person(plan, context));
     let approvals_min = u8::from(blocking_followers.is_some());
 
     match approvals_needed(plan, risk, context).max(approvals_min) {
@@ -259,8 +259,8 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
 
 /// Returns how many records a plan would delete at least. `None` unless that is known to exceed the
 /// limit.
-pub fn gap_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Option<u64> {
-    match PlanGaps::of(plan, None, &GuardContext { snapshot, policy }).objection(plan, None)? {
+pub fn loss_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Option<u64> {
+    match PlanLoss::of(plan, None, &GuardContext { snapshot, policy }).objection(plan, None)? {
         Objection::WouldStallOrTruncate(followers) => followers.records,
         _ => None,
     }

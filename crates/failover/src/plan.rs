@@ -264,12 +264,15 @@ impl<'a> PlanBuilder<'a> {
         // metadata log. After a crash, one plan for all partitions is faster than two. If only
         // clients have lost the broker, a removal would pause writes for the lag.
         if self.finding.kind == FindingKind::LeaderUnreachable
-            && !chosen.with_unknown_gap.is_empty()
+            && !chosen.missing_records_unknown.is_empty()
             && (count_votes(broker, snapshot, self.policy).mostly_refused()
                 || !is_lagging(broker, snapshot, self.policy))
         {
-            let waiting = chosen.with_unknown_gap.iter().copied().collect();
-            return Err(NoPlan::ElectionPostponed(Ineligible::GapUnknown, waiting));
+            let waiting = chosen.missing_records_unknown.iter().copied().collect();
+            return Err(NoPlan::ElectionPostponed(
+                Ineligible::MissingRecordsUnknown,
+                waiting,
+            ));
         }
 
         let Removals {
@@ -397,7 +400,7 @@ impl<'a> PlanBuilder<'a> {
             let may_unregister = !self.finding.kind.is_gray()
                 && left.is_empty()
                 && chosen.throttled.is_empty()
-                && chosen.with_unknown_gap.is_empty()
+                && chosen.missing_records_unknown.is_empty()
                 && self.has_live_elr_member();
             return if may_unregister {
                 Ok(self.unregister())
@@ -587,7 +590,7 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
             .no_eligible_replica
             .iter()
             .copied()
-            .filter(|id| !chosen.with_unknown_gap.contains(id))
+            .filter(|id| !chosen.missing_records_unknown.contains(id))
             .chain(unmoved)
             .collect::<PartitionSet>(),
     )

@@ -16,7 +16,7 @@ use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
+use tanist_model::failover::missing_records::{EXCESS_RECORDS_MAX, MissingRecords};
 use tanist_model::failover::observation::{
     BrokerObservation, LOG_END_OFFSET_INTERVAL, LogEndOffset, ProbeError, ProbeKind, Report,
 };
@@ -90,8 +90,8 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         log_end_offsets: readings
             .log_end_offsets_since(inputs.now.minus(policy.limits.log_end_offset_age_max)),
         fresh_log_end_offsets: inputs.fresh_log_end_offsets.clone(),
-        gaps: readings.gaps(inputs.fresh_log_end_offsets),
-        unknown_gaps: PartitionSet::default(),
+        missing_records: readings.missing_records(inputs.fresh_log_end_offsets),
+        missing_records_unknown: PartitionSet::default(),
         records_in_per_sec: per_replica(&readings.log_end_offsets, BrokerLogEndOffsets::rates),
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
         transaction_log_bytes: transaction_log_bytes(readings),
@@ -112,16 +112,20 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
 
     snapshot.just_unfenced = just_unfenced(&snapshot, readings, inputs.now, policy);
     snapshot.missing = missing(&snapshot, inputs, policy);
-    snapshot.unknown_gaps = unknown_gaps(&snapshot, inputs, policy);
-    let without_logs = gaps_without_logs(&snapshot, inputs, policy);
-    snapshot.gaps.extend(without_logs);
+    snapshot.missing_records_unknown = missing_records_unknown(&snapshot, inputs, policy);
+    let without_logs = missing_records_without_logs(&snapshot, inputs, policy);
+    snapshot.missing_records.extend(without_logs);
     snapshot.not_fetching = not_fetching(&snapshot, policy);
     snapshot
 }
 
 /// Returns the replicated partitions of unreachable leaders whose last reading does not show what an
 /// election would delete.
-fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) -> PartitionSet {
+fn missing_records_unknown(
+    snapshot: &Snapshot,
+    inputs: &SnapshotInputs<'_>,
+    policy: &Policy,
+) -> PartitionSet {
     let readings = inputs.readings;
     let mut unknown = Vec::new();
     for (&leader, load) in &snapshot.loads {
@@ -165,8 +169,11 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
             let followers = partition.isr.iter().filter(|member| **member != leader);
             let excess_of_best = followers
                 .map(|&follower| {
-                    let gap = snapshot.gaps.get(id, follower).unwrap_or_default();
-                    readings.likely_excess_records(id, leader, follower, gap, responded_at)
+                    let missing = snapshot
+                        .missing_records
+                        .get(id, follower)
+                        .unwrap_or_default();
+                    readings.likely_excess_records(id, leader, follower, missing, responded_at)
                 })
                 .min()
                 .unwrap_or(0);
@@ -183,15 +190,16 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
     unknown.into_iter().collect()
 }
 
-/// Returns empty gaps for the partitions of which a leader with a gray failure has no log. With a
-/// stalled disk, it cannot create those of a new topic, and its failover must not wait for them.
-fn gaps_without_logs(
+/// Returns zero missing records for the partitions of which a leader with a gray failure has no
+/// log. With a stalled disk, it cannot create those of a new topic, and its failover must not wait
+/// for them.
+fn missing_records_without_logs(
     snapshot: &Snapshot,
     inputs: &SnapshotInputs<'_>,
     policy: &Policy,
-) -> Vec<(PartitionId, BrokerId, Gap)> {
+) -> Vec<(PartitionId, BrokerId, MissingRecords)> {
     let oldest = inputs.now.minus(policy.limits.log_end_offset_age_max);
-    let mut gaps = Vec::new();
+    let mut missing_records = Vec::new();
     for (&leader, logs) in &inputs.readings.log_end_offsets {
         if votes::gray_failure(leader, snapshot, policy).is_none() {
             continue;
@@ -203,11 +211,12 @@ fn gaps_without_logs(
                 && logs.counted_until(id) >= oldest
             {
                 let followers = partition.isr.iter().filter(|member| **member != leader);
-                gaps.extend(followers.map(|follower| (*id, *follower, Gap::default())));
+                missing_records
+                    .extend(followers.map(|follower| (*id, *follower, MissingRecords::default())));
             }
         }
     }
-    gaps
+    missing_records
 }
 
 fn received_report(node: NodeId, age: Duration, report: &Report) -> ReceivedReport {

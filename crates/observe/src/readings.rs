@@ -31,7 +31,7 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::recovery::SurvivingReplica;
 use tanist_model::failover::fast_failover::KafkaRelease;
-use tanist_model::failover::gap::Gap;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::{
     BrokerSettings, Fact, LOG_END_OFFSET_INTERVAL, LogDirsReading, LogEndOffset, MetadataReading,
     Observation, OffsetsReading, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope,
@@ -615,12 +615,12 @@ impl Readings {
     }
 
     /// Returns what in-sync followers lack. `fresh` has further readings of them.
-    pub fn gaps(&self, fresh: &PerReplica<LogEndOffset>) -> PerReplica<Gap> {
+    pub fn missing_records(&self, fresh: &PerReplica<LogEndOffset>) -> PerReplica<MissingRecords> {
         let Some(metadata) = self.metadata() else {
             return PerReplica::default();
         };
 
-        let mut gaps = Vec::new();
+        let mut missing_records = Vec::new();
         for (&leader, writes) in &self.waiting_writes {
             for UnfetchedRecords { id, .. } in writes.unfetched(leader) {
                 let partition = match metadata.partitions.get(&id) {
@@ -633,15 +633,15 @@ impl Readings {
                         .into_iter()
                         .chain(fresh.get(&id, follower))
                         .max_by_key(|end| (end.leader_epoch, end.offset));
-                    gaps.extend(
+                    missing_records.extend(
                         writes
-                            .gap(&id, follower, newest)
-                            .map(|gap| (id, follower, gap)),
+                            .missing_records_of(&id, follower, newest)
+                            .map(|missing| (id, follower, missing)),
                     );
                 }
             }
         }
-        gaps.into_iter().collect()
+        missing_records.into_iter().collect()
     }
 
     /// Returns the brokers that stay in an ISR, although they keep lacking more than a second of that

@@ -373,7 +373,7 @@ impl BrokerTracker {
 
     fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
         let mut check = ClientTrafficCheck::new(broker, at, self.readings.metadata());
-        check.note_lags(&self.readings.gaps(&Default::default()));
+        check.note_lags(&self.readings.missing_records(&Default::default()));
         self.metadata_lags.became_unreachable(broker, at);
         let excluded = self.brokers_to_skip(broker);
         let mut probes = vec![ProbeRequest::Quorum {

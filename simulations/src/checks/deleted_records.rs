@@ -119,7 +119,7 @@ impl DeletedRecords {
         match &record.body {
             Body::Decided(decision)
                 if matches!(decision.verdict, DecidedAction::AwaitApproval { .. })
-                    && decision.followers_with_gap().is_some() =>
+                    && decision.followers_with_missing_records().is_some() =>
             {
                 self.shown_plans.extend(decision.plan_digest);
             }
@@ -136,7 +136,7 @@ impl DeletedRecords {
             Body::Change(ChangeRecord::Approved {
                 despite: Some(followers),
                 ..
-            }) if followers.has_gap() => {
+            }) if followers.may_lack_records() => {
                 self.accepted_changes.extend(record.incident.map(ChangeId));
             }
             _ => {}

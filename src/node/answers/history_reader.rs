@@ -20,7 +20,7 @@ use tanist_consensus::{Members, name_of};
 use tanist_controller::event::AuditReport;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::audit::export::ExportHeader;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
@@ -116,7 +116,10 @@ impl HistoryReader {
     }
 
     /// Adds which records an answer from the audit log could not use.
-    pub(crate) async fn with_missing_records(&self, answer: OperatorResponse) -> OperatorResponse {
+    pub(crate) async fn with_missing_audit_records(
+        &self,
+        answer: OperatorResponse,
+    ) -> OperatorResponse {
         // Exports and verifications contain their gaps.
         if matches!(
             answer,
@@ -125,7 +128,7 @@ impl HistoryReader {
             return answer;
         }
 
-        match self.missing_records().await {
+        match self.missing_audit_records().await {
             Ok(missing) => answer.with_notice(missing),
             Err(error) => history_unavailable(error),
         }
@@ -237,10 +240,10 @@ impl HistoryReader {
     }
 
     /// Returns the records that answers from this node's audit log cannot use.
-    pub(super) async fn missing_records(&self) -> Result<MissingRecords, AuditError> {
+    pub(super) async fn missing_audit_records(&self) -> Result<MissingAuditRecords, AuditError> {
         let head = self.store.head().await?;
         let gaps = self.store.gaps().await?;
-        Ok(MissingRecords {
+        Ok(MissingAuditRecords {
             gaps,
             unstored_from: self.is_behind(head).then_some(head.next_index()),
             is_unreadable: false,
@@ -250,7 +253,7 @@ impl HistoryReader {
     /// Returns one index from each missing range, with the time between the stored records
     /// around that range, and the periods that recoveries have lost. The oldest comes first.
     async fn unknown_periods(&self) -> Result<Vec<(RecordIndex, Period)>, AuditError> {
-        let missing = self.missing_records().await?;
+        let missing = self.missing_audit_records().await?;
         let mut ends: Vec<RecordIndex> = missing.gaps.iter().map(|gap| gap.end.index).collect();
         ends.extend(missing.unstored_from);
 

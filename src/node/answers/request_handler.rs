@@ -114,7 +114,7 @@ impl RequestHandler {
         };
         let answer = unknown.map_or(answer, OperatorResponse::NotFound);
         if body.rule().answered_by == AnsweredBy::AuditLog {
-            self.history_reader.with_missing_records(answer).await
+            self.history_reader.with_missing_audit_records(answer).await
         } else {
             answer
         }

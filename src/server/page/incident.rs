@@ -176,7 +176,7 @@ pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, PageError>
 
     let mut text = incident_markdown(&story);
     if let Some(missing) = site.missing.get() {
-        let notices = render::missing_records(missing).join(" ");
+        let notices = render::missing_audit_records(missing).join(" ");
         text.push_str(&format!("\n{notices}\n"));
     }
     Ok(text)

@@ -16,7 +16,7 @@ use super::{
 use crate::server::access::Visitor;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::StatusView;
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, RequestId};
 use tanist_model::basics::input::TopicName;
 use tanist_model::operator::dry_run::WhatIf;
@@ -36,7 +36,7 @@ pub struct Site {
     pub(crate) visitor: Visitor,
     pub(crate) options: Arc<SiteOptions>,
     /// While a page is built: the records that its answers lack. The page names them once.
-    pub(super) missing: Arc<OnceLock<MissingRecords>>,
+    pub(super) missing: Arc<OnceLock<MissingAuditRecords>>,
 }
 
 /// What the pages show of the settings.
@@ -165,7 +165,7 @@ impl Site {
         if let Some(missing) = site.missing.get() {
             framed.page.parts.push(html! {
                 section.part id="missing-records" {
-                    @for notice in render::missing_records(missing) { p { (notice) } }
+                    @for notice in render::missing_audit_records(missing) { p { (notice) } }
                 }
             });
         }

@@ -184,7 +184,7 @@ pub(crate) async fn failback_waits_until_the_broker_has_caught_up(testbed: &Auto
         !is_paused
             && why
                 .blocking_followers()
-                .is_some_and(|followers| followers.has_gap())
+                .is_some_and(|followers| followers.may_lack_records())
     })
     .await;
     testbed.cluster.heal(&freeze).unwrap();

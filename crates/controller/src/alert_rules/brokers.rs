@@ -13,7 +13,7 @@ use super::problem::{
 use crate::broker_views::fenced_but_running;
 use crate::state::{Incident, State};
 use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
-use tanist_failover::guard::gap_beyond_limit;
+use tanist_failover::guard::loss_beyond_limit;
 use tanist_failover::plan::{held_by_throttle, is_all_restored};
 use tanist_failover::policy::Policy;
 use tanist_failover::timing::{
@@ -605,12 +605,12 @@ fn response<'a>(
     let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
 
     if let Some((plan, pending)) = state.pending_plan_for(id) {
-        let gap = pending
+        let loss = pending
             .blocking_followers
             .as_ref()
-            .filter(|followers| followers.has_gap());
-        if let Some(recorded) = gap.and_then(|followers| followers.records)
-            && let Some(current) = gap_beyond_limit(&pending.plan, snapshot, policy)
+            .filter(|followers| followers.may_lack_records());
+        if let Some(recorded) = loss.and_then(|followers| followers.records)
+            && let Some(current) = loss_beyond_limit(&pending.plan, snapshot, policy)
         {
             return Response::AwaitsApproval(*plan, steady_count(recorded, current));
         }
@@ -619,7 +619,7 @@ fn response<'a>(
             && let Some(doubt) = outage.reviews.failover_doubt()
             && is_down
             && !outage.has_had_plan()
-            && gap.is_none()
+            && loss.is_none()
         {
             return Response::Doubted { plan: *plan, doubt };
         }
@@ -640,7 +640,7 @@ fn response<'a>(
     if let Some(why) = &incident.inaction
         && (is_down
             || (has_open_requests && holds_back_plan(why))
-            || waits_for_throttle_or_gap(why)
+            || waits_for_throttle_or_missing_records(why)
             || is_rejected_failback(why))
         && why.needs_alert()
     {
@@ -695,9 +695,9 @@ fn steady_count(recorded: u64, current: u64) -> u64 {
 }
 
 /// A follower that does not fetch for another cause has an alert of its own.
-fn waits_for_throttle_or_gap(why: &Inaction) -> bool {
+fn waits_for_throttle_or_missing_records(why: &Inaction) -> bool {
     why.blocking_followers().is_some_and(|followers| {
-        followers.cause == ElectionObstacle::Throttle || followers.has_gap()
+        followers.cause == ElectionObstacle::Throttle || followers.may_lack_records()
     })
 }
 

@@ -39,7 +39,7 @@ use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaCha
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::{Inaction, NoPlan};
-use tanist_model::failover::gap::Gap;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
 use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
@@ -1044,9 +1044,9 @@ fn substitute_for_lagging(
     let id = &moved.partition;
     let lags = |broker| {
         snapshot
-            .gaps
+            .missing_records
             .get(id, broker)
-            .is_some_and(Gap::lags_beyond_limit)
+            .is_some_and(MissingRecords::lags_beyond_limit)
     };
     if !lags(*moved.to.first()?) {
         return None;

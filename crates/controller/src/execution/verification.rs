@@ -6,7 +6,7 @@ use tanist_kafka_operations::preflight::second_order;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::recovery::{PartitionRecovery, RecoveryProgress};
 use tanist_model::failover::fast_failover::OpenRequest;
-use tanist_model::failover::gap::EXCESS_RECORDS_MAX;
+use tanist_model::failover::missing_records::EXCESS_RECORDS_MAX;
 use tanist_model::failover::outcome::{
     NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
 };

@@ -221,8 +221,8 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        // The record of a new finding can end a rejection or a question about a gap. The guard has
-        // not seen that yet, so the decision is left to the round after that record.
+        // The record of a new finding can end a rejection or a question about missing records. The
+        // guard has not seen that yet, so the decision is left to the round after that record.
         let is_left_to_person = state
             .repair(finding.broker)
             .is_some_and(|repair| repair.fault_left_to_person.is_some());

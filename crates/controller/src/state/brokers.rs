@@ -207,12 +207,12 @@ impl State {
             begin_other_fault(record, finding);
         }
 
-        let gap = record.outage.as_mut();
-        let gap_left_to_person = gap.and_then(|outage| outage.gap_left_to_person.take());
+        let earlier = record.outage.as_mut();
+        let loss_left_to_person = earlier.and_then(|outage| outage.loss_left_to_person.take());
         retire_outage(record);
         record.outage = Some(BrokerOutage {
             found_after: finding.unreachable_for,
-            gap_left_to_person,
+            loss_left_to_person,
             ..BrokerOutage::new(incident, finding.kind, at)
         });
         suspect(record, finding, at);
@@ -445,10 +445,12 @@ impl State {
     }
 
     /// Notes that a failover is left to a person, because it would delete too many records or an
-    /// unknown number. If the leader had no followers, a counted gap is also the sign of producers
-    /// with acks=1.
-    pub(super) fn note_gap(&mut self, decision: &Decision, at: LogTime) {
-        let (Some(plan), Some(followers)) = (&decision.plan, decision.followers_with_gap()) else {
+    /// unknown number. If the leader had no followers, counted missing records are also the sign of
+    /// producers with acks=1.
+    pub(super) fn note_loss_left_to_person(&mut self, decision: &Decision, at: LogTime) {
+        let (Some(plan), Some(followers)) =
+            (&decision.plan, decision.followers_with_missing_records())
+        else {
             return;
         };
         let is_counted = followers.records.is_some();
@@ -456,9 +458,9 @@ impl State {
         for (broker, kind) in plan.failed_brokers() {
             if let Some(record) = self.brokers.get_mut(&broker)
                 && let Some(outage) = &mut record.outage
-                && (is_counted || outage.gap_left_to_person.is_none())
+                && (is_counted || outage.loss_left_to_person.is_none())
             {
-                outage.gap_left_to_person = Some(followers.clone());
+                outage.loss_left_to_person = Some(followers.clone());
                 record.repair.fault_left_to_person.get_or_insert(kind);
                 if is_counted && kind.lacks_followers() {
                     record
@@ -767,27 +769,28 @@ fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
         .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
 }
 
-/// Ends the rejection of a failover, and the question about its gap.
+/// Ends the rejection of a failover, and the question about its missing records.
 fn end_question(record: &mut BrokerRecord) {
     record.repair.fault_left_to_person = None;
     record.repair.rejections.remove(&Purpose::Failover);
     if let Some(outage) = &mut record.outage {
-        outage.gap_left_to_person = None;
+        outage.loss_left_to_person = None;
     }
 }
 
 /// Lets another fault get a decision of its own.
 ///
-/// The records of an earlier gap may still be only on this broker, and the new fault can keep Tanist
-/// from counting them. So that gap becomes unknown, which any reading of the broker settles.
+/// The missing records of an earlier fault may still be only on this broker, and the new fault can
+/// keep Tanist from counting them. So their number becomes unknown, which any reading of the broker
+/// settles.
 fn begin_other_fault(record: &mut BrokerRecord, finding: &Finding) {
     let outage = record.outage.as_ref();
-    let had_gap = outage.is_some_and(|outage| outage.gap_left_to_person.is_some());
+    let was_loss_left_to_person = outage.is_some_and(|outage| outage.loss_left_to_person.is_some());
     end_question(record);
 
-    if had_gap && let Some(outage) = &mut record.outage {
+    if was_loss_left_to_person && let Some(outage) = &mut record.outage {
         record.repair.fault_left_to_person = Some(finding.kind);
-        outage.gap_left_to_person = Some(BlockingFollowers {
+        outage.loss_left_to_person = Some(BlockingFollowers {
             cause: ElectionObstacle::UnreadLeader,
             brokers: [finding.broker].into(),
             records: None,

@@ -597,7 +597,7 @@ fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
 /// Counts a failed attempt, and gives up the step or the cleanup after too many in a row.
 fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, outcome: &Outcome) {
     // The step must be repeated, but a follower that lags now and then must not end the change.
-    let waits = StepStatus::NotSent(NotSentReason::Gap);
+    let waits = StepStatus::NotSent(NotSentReason::MissingRecords);
     if outcome.steps.iter().any(|step| step.status == waits) {
         change.failed_attempts = change.failed_attempts.max(1);
         return;

@@ -131,7 +131,7 @@ impl PendingApproval {
     ) -> Option<&'a BlockingFollowers> {
         let followers = ruling.blocking_followers()?;
         let shown = self.blocking_followers.as_ref();
-        let is_unseen = if followers.has_gap() {
+        let is_unseen = if followers.may_lack_records() {
             // A person who was shown a number has accepted more than one who was not.
             shown.is_none_or(|shown| shown.records.is_none() && shown.cause != followers.cause)
         } else {

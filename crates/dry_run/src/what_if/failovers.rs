@@ -387,13 +387,13 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
 /// Stands in for the read of all followers after a failure: each lacks what it lags by. Their regular
 /// readings are seconds apart, and can make a healthy follower look worse than one that lags.
 fn freeze_lags(snapshot: &mut Snapshot) {
-    let mut gaps = Vec::new();
+    let mut missing_records = Vec::new();
     let mut ends = Vec::new();
     for (id, partition) in &snapshot.metadata.partitions {
         if snapshot
-            .gaps
+            .missing_records
             .replica_values(*id)
-            .all(|(_, gap)| gap.lag_records == 0)
+            .all(|(_, missing)| missing.lag_records == 0)
         {
             continue;
         }
@@ -405,16 +405,16 @@ fn freeze_lags(snapshot: &mut Snapshot) {
         };
 
         for &member in &partition.isr {
-            let mut gap = snapshot.gaps.get(id, member).unwrap_or_default();
-            gap.records = gap.lag_records;
+            let mut missing = snapshot.missing_records.get(id, member).unwrap_or_default();
+            missing.records = missing.lag_records;
             let mut end = leader_end;
-            end.offset.0 = end.offset.0.saturating_sub(gap.records);
-            gaps.push((*id, member, gap));
+            end.offset.0 = end.offset.0.saturating_sub(missing.records);
+            missing_records.push((*id, member, missing));
             ends.push((*id, member, end));
         }
     }
 
-    snapshot.gaps = gaps.into_iter().collect();
+    snapshot.missing_records = missing_records.into_iter().collect();
     snapshot.log_end_offsets.extend(ends.iter().copied());
     snapshot.fresh_log_end_offsets.extend(ends);
 }

@@ -144,7 +144,8 @@ fn blocking_followers(
 
         let leader = (!may_follow_again).then_some(election.new_leader);
         for (broker, cause) in check.obstacles(&id, partition, leader) {
-            // `gaps` objects to such an old leader too. A person should have to insist only once.
+            // `missing_records` objects to such an old leader too. A person should have to insist
+            // only once.
             let is_lagging_leader = election.old_leader == Some(broker)
                 && cause == ElectionObstacle::Finding(FindingKind::MetadataLagging);
             let cause = if is_lagging_leader {

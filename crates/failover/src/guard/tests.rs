@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use super::GapBudget;
+use super::LossBudget;
 use super::{guard, recheck};
 use crate::detect::detect;
 use crate::fixture::{crashed, parse, partition, refused};
@@ -574,7 +574,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::NamesCordoned(_) => names_cordoned,
         Objection::OnlyMember { .. } => only_member,
         Objection::TooManyMoves { .. } => too_many_moves,
-        Objection::GapUnknown(_) | Objection::FollowersLag(_) => {
+        Objection::MissingRecordsUnknown(_) | Objection::FollowersLag(_) => {
             lag_holds_a_failover_only_while_kafka_would_wait
         }
         Objection::ProcessEnded(_) => process_ended,
@@ -635,10 +635,10 @@ fn too_many_moves() {
 
 #[test]
 fn lag_holds_a_failover_only_while_kafka_would_wait() {
-    let lag = "gap p0 b2 0 lag 1101\ngap p0 b3 0 lag 1101\n";
+    let lag = "missing-records p0 b2 0 lag 1101\nmissing-records p0 b3 0 lag 1101\n";
     assert_eq!(
         objections(&refused(""), lag),
-        [Objection::GapUnknown(BrokerId(1))]
+        [Objection::MissingRecordsUnknown(BrokerId(1))]
     );
     assert_eq!(
         names(&objections(&refused(""), &lag.replace("1101", "1100"))),
@@ -654,10 +654,11 @@ fn lag_holds_a_failover_only_while_kafka_would_wait() {
 
 #[test]
 fn steps_share_the_limit_of_their_plan() {
-    let (plan, _, snapshot, policy) =
-        allowed_plan(&refused("gap p0 b2 700 lag 0\ngap p0 b3 700 lag 0\n"));
+    let (plan, _, snapshot, policy) = allowed_plan(&refused(
+        "missing-records p0 b2 700 lag 0\nmissing-records p0 b3 700 lag 0\n",
+    ));
     let mut step = plan.steps[0].clone();
-    let mut budget = GapBudget::new(None);
+    let mut budget = LossBudget::new(None);
     for _ in 0..2 {
         assert_eq!(budget.spend(&step, &plan, &snapshot, &policy), None);
     }
@@ -668,8 +669,8 @@ fn steps_share_the_limit_of_their_plan() {
 
 #[test]
 fn plans_share_the_limit_of_their_failover() {
-    let ruling_after = |excess_records, gaps: &str| {
-        let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(gaps));
+    let ruling_after = |excess_records, missing_records: &str| {
+        let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(missing_records));
         let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
         record.outage = Some(BrokerOutage {
             excess_records,
@@ -678,18 +679,22 @@ fn plans_share_the_limit_of_their_failover() {
         guard(&plan, Some(&finding), &snapshot, &policy)
     };
 
-    let gaps = "gap p0 b2 700 lag 0\ngap p0 b3 700 lag 0\n";
-    assert_eq!(ruling_after(0, gaps), GuardRuling::Allowed);
-    assert!(ruling_after(700, gaps).blocking_followers().is_some());
+    let missing_records = "missing-records p0 b2 700 lag 0\nmissing-records p0 b3 700 lag 0\n";
+    assert_eq!(ruling_after(0, missing_records), GuardRuling::Allowed);
+    assert!(
+        ruling_after(700, missing_records)
+            .blocking_followers()
+            .is_some()
+    );
     assert_eq!(ruling_after(5_000, ""), GuardRuling::Allowed);
 }
 
 #[test]
-fn unknown_gap_of_an_unreachable_leader_needs_a_person() {
+fn unknown_loss_of_an_unreachable_leader_needs_a_person() {
     let later = "n1 sees b1 refused 10s\nn2 sees b1 refused 10s\nn3 sees b1 refused 10s\n";
     for fixture in [refused(""), format!("{}{later}", refused(""))] {
         let (plan, finding, mut snapshot, policy) = allowed_plan(&fixture);
-        snapshot.unknown_gaps = [partition(0)].into_iter().collect();
+        snapshot.missing_records_unknown = [partition(0)].into_iter().collect();
 
         let ruling = guard(&plan, Some(&finding), &snapshot, &policy);
         let cause = ruling.blocking_followers().map(|followers| followers.cause);
@@ -715,7 +720,7 @@ fn gray_leader_must_tell_its_log_end_offsets_while_it_can() {
         }
         let objections = held(guard(&plan, None, &snapshot, &policy));
         assert_eq!(
-            names(&objections).contains(&"GapUnknown"),
+            names(&objections).contains(&"MissingRecordsUnknown"),
             tells_other_log_end_offsets
         );
     }
@@ -817,11 +822,11 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
 
     // The six partitions may lack 100 records each, and 1,000 more together.
     assert_eq!(
-        names(&change("gap p0..p5 b1 0 lag 267\n")),
+        names(&change("missing-records p0..p5 b1 0 lag 267\n")),
         ["WouldStallOrTruncate"]
     );
-    assert_eq!(change("gap p0..p5 b1 0 lag 266\n"), []);
-    assert_eq!(change("gap p0..p5 b3 9000 lag 9000\n"), []);
+    assert_eq!(change("missing-records p0..p5 b1 0 lag 266\n"), []);
+    assert_eq!(change("missing-records p0..p5 b3 9000 lag 9000\n"), []);
 }
 
 fn edit_move(plan: &mut Plan, edit: impl FnOnce(&mut Vec<BrokerId>)) {
@@ -1080,13 +1085,14 @@ fn throttle_leaves_an_undo_to_a_person() {
 }
 
 #[test]
-fn gap_leaves_a_failover_to_a_person_until_a_crash() {
-    let gap = "n2 progress b1 0\ngap p0 b2 1101 lag 0\ngap p0 b3 1101 lag 0\n";
-    allowed_plan(&crashed(gap));
+fn missing_records_leave_a_failover_to_a_person_until_a_crash() {
+    let missing =
+        "n2 progress b1 0\nmissing-records p0 b2 1101 lag 0\nmissing-records p0 b3 1101 lag 0\n";
+    allowed_plan(&crashed(missing));
 
     let silent = crashed("").replace("refused", "timed-out");
     for failure in [refused(""), silent, cut_off_from_clients()] {
-        let text = format!("{failure}{gap}");
+        let text = format!("{failure}{missing}");
         let (plan, finding, ..) = allowed_plan(&text.replace("1101", "1100"));
 
         let (snapshot, policy) = parse(&text);

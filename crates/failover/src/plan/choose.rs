@@ -41,8 +41,9 @@ pub(super) enum TopicKind {
 pub(super) struct LeaderChoices<'a> {
     pub(super) targets: Vec<Target<'a>>,
     pub(super) no_eligible_replica: Vec<PartitionId>,
-    /// Those of them that have a candidate, and only wait for [`Ineligible::GapUnknown`].
-    pub(super) with_unknown_gap: BTreeSet<PartitionId>,
+    /// Those of them that have a candidate, and only wait for
+    /// [`Ineligible::MissingRecordsUnknown`].
+    pub(super) missing_records_unknown: BTreeSet<PartitionId>,
     pub(super) choices: Vec<LeaderChoice>,
     /// The partitions that have a candidate, and wait for [`Ineligible::FollowerThrottled`].
     pub(super) throttled: BTreeSet<PartitionId>,
@@ -59,7 +60,7 @@ impl LeaderChoices<'_> {
             Ineligible::Reassigning,
             Ineligible::FollowerThrottled,
             Ineligible::FollowerStalled,
-            Ineligible::GapUnknown,
+            Ineligible::MissingRecordsUnknown,
             Ineligible::KeepsReturning,
             Ineligible::MayOnlyPause,
         ];
@@ -106,21 +107,22 @@ pub(super) fn choose_leaders<'a>(
         )
     };
 
-    let all = choose_unless(&|id, broker, _| awaited.has_unknown_gap(id, broker));
+    let all = choose_unless(&|id, broker, _| awaited.are_missing_records_unknown(id, broker));
     if !awaited.exceed_limit(&all.targets) {
         return all;
     }
 
     choose_unless(&|id, broker, leader| {
-        awaited.has_unknown_gap(id, broker) || awaited.exceeds_own_limit(id, broker, leader)
+        awaited.are_missing_records_unknown(id, broker)
+            || awaited.exceeds_own_limit(id, broker, leader)
     })
 }
 
-/// `waits_for_gap` gets a partition with its old and its new leader.
+/// `waits_for_missing_records` gets a partition with its old and its new leader.
 fn choose<'a>(
     failed: &BTreeSet<BrokerId>,
     left_during_pause: &BTreeSet<PartitionId>,
-    waits_for_gap: &dyn Fn(&PartitionId, BrokerId, BrokerId) -> bool,
+    waits_for_missing_records: &dyn Fn(&PartitionId, BrokerId, BrokerId) -> bool,
     finding: &Finding,
     snapshot: &'a Snapshot,
     policy: &'a Policy,
@@ -198,10 +200,10 @@ fn choose<'a>(
         if let Some(why) = why_not {
             leader = None;
             rule_out(&mut candidates, why);
-        } else if leader.is_some_and(|leader| waits_for_gap(id, broker, leader)) {
-            chosen.with_unknown_gap.insert(*id);
+        } else if leader.is_some_and(|leader| waits_for_missing_records(id, broker, leader)) {
+            chosen.missing_records_unknown.insert(*id);
             leader = None;
-            rule_out(&mut candidates, Ineligible::GapUnknown);
+            rule_out(&mut candidates, Ineligible::MissingRecordsUnknown);
         }
 
         let records_given_up = lag_of(leader, &candidates)
@@ -226,8 +228,8 @@ fn choose<'a>(
         // The old leader had at least the records of its best follower, whatever its last reading
         // says.
         let unreplicated = snapshot
-            .gap(id, broker, leader)
-            .map(|gap| gap.records.max(records_given_up));
+            .missing_records_of(id, broker, leader)
+            .map(|missing| missing.records.max(records_given_up));
         chosen.targets.push(Target {
             id: *id,
             partition,

@@ -9,7 +9,7 @@ use super::choose::{Target, has_crashed};
 use crate::policy::Policy;
 use crate::votes::{client_traffic, is_lagging, is_newly_unreachable};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::gap::EXCESS_RECORDS_MAX;
+use tanist_model::failover::missing_records::EXCESS_RECORDS_MAX;
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::snapshot::Snapshot;
 
@@ -33,7 +33,7 @@ impl<'a> AwaitedBrokers<'a> {
             // A person who has been asked about the records keeps that question.
             .filter(|broker| {
                 let outage = snapshot.outage(*broker);
-                outage.is_none_or(|outage| outage.gap_left_to_person.is_none())
+                outage.is_none_or(|outage| outage.loss_left_to_person.is_none())
             })
             .map(|broker| (broker, !is_lagging(broker, snapshot, policy)))
             // While clients still write, the guard holds the whole plan back, and says why.
@@ -45,8 +45,8 @@ impl<'a> AwaitedBrokers<'a> {
         Self { snapshot, is_kept }
     }
 
-    pub(super) fn has_unknown_gap(&self, id: &PartitionId, broker: BrokerId) -> bool {
-        self.is_kept.contains_key(&broker) && self.snapshot.unknown_gaps.contains(id)
+    pub(super) fn are_missing_records_unknown(&self, id: &PartitionId, broker: BrokerId) -> bool {
+        self.is_kept.contains_key(&broker) && self.snapshot.missing_records_unknown.contains(id)
     }
 
     /// Returns whether a partition is above its own limit, if `leader` replaces `broker`.
@@ -83,9 +83,13 @@ impl<'a> AwaitedBrokers<'a> {
             return 0;
         }
 
-        let gap = self.snapshot.gaps.get(id, leader).unwrap_or_default();
-        let records = gap.records.max(gap.lag_records);
-        records.saturating_sub(gap.limit_records)
+        let missing = self
+            .snapshot
+            .missing_records
+            .get(id, leader)
+            .unwrap_or_default();
+        let records = missing.records.max(missing.lag_records);
+        records.saturating_sub(missing.limit_records)
     }
 
     /// Returns by how much all followers lag beyond the partition's limit, if Kafka would keep the
@@ -98,8 +102,9 @@ impl<'a> AwaitedBrokers<'a> {
             return 0;
         }
 
-        let gaps = self.snapshot.gaps.replica_values(*id);
-        gaps.map(|(_, gap)| gap.lag_records.saturating_sub(gap.limit_records))
+        let missing_records = self.snapshot.missing_records.replica_values(*id);
+        missing_records
+            .map(|(_, missing)| missing.lag_records.saturating_sub(missing.limit_records))
             .fold(0, u64::saturating_add)
     }
 }

@@ -150,8 +150,8 @@ fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
 
 /// Returns `None` if the old leader has not been read.
 fn lag_of_new_leader(change: &PartitionMove<'_>, snapshot: &Snapshot) -> Option<u64> {
-    let gap = snapshot.gap(&change.id, change.leader?, change.new_leader)?;
-    Some(gap.lag_records)
+    let missing = snapshot.missing_records_of(&change.id, change.leader?, change.new_leader)?;
+    Some(missing.lag_records)
 }
 
 fn preconditions(origin: &Origin) -> Vec<Precondition> {

@@ -485,11 +485,13 @@ fn partitions_beyond_the_limit_wait_alone() {
         moved.contains(&partition(0))
     };
 
-    let lag = "gap p0 b2 0 lag 1101\ngap p0 b3 0 lag 1101\n";
-    let cut_off = |gaps: &str| crashed(gaps).replace("lagging 1 records 1", "caught-up records 1");
+    let lag = "missing-records p0 b2 0 lag 1101\nmissing-records p0 b3 0 lag 1101\n";
+    let cut_off = |missing_records: &str| {
+        crashed(missing_records).replace("lagging 1 records 1", "caught-up records 1")
+    };
     assert!(!moves_p0(&cut_off(lag)));
     assert!(!moves_p0(&cut_off(
-        "gap p0 b2 1101 lag 0\ngap p0 b3 1101 lag 0\n"
+        "missing-records p0 b2 1101 lag 0\nmissing-records p0 b3 1101 lag 0\n"
     )));
     assert!(moves_p0(&cut_off(&lag.replace("1101", "600"))));
     assert!(moves_p0(&crashed(lag)));
@@ -498,7 +500,7 @@ fn partitions_beyond_the_limit_wait_alone() {
 #[test]
 fn plan_states_the_records_at_risk() {
     let risky = plan(&refused(
-        "gap p0..p1 b2 300 lag 0\ngap p0..p1 b3 300 lag 0\n",
+        "missing-records p0..p1 b2 300 lag 0\nmissing-records p0..p1 b3 300 lag 0\n",
     ));
     assert_eq!(
         risky

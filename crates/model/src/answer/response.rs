@@ -19,7 +19,7 @@ use super::restart_check::RestartCheckView;
 use super::risk::RisksView;
 use super::status::{PlanDifference, PlanView, StatusView};
 use super::trend::TrendsView;
-use super::verification::{AuditVerification, MissingRecords};
+use super::verification::{AuditVerification, MissingAuditRecords};
 use crate::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, Person, RecordIndex, Term};
 use crate::basics::input::{DigestPrefix, TopicName};
 use crate::change::refusal::ChangeRefusal;
@@ -61,7 +61,7 @@ pub enum OperatorResponse {
     #[schemars(skip)]
     Incomplete {
         answer: Box<OperatorResponse>,
-        missing: MissingRecords,
+        missing: MissingAuditRecords,
     },
     ExportPage {
         /// NDJSON lines in the format of [`crate::audit::export`].
@@ -139,8 +139,8 @@ pub enum OperatorResponse {
 
 impl OperatorResponse {
     /// Adds the notice about missing records, if there are any.
-    pub fn with_notice(self, missing: MissingRecords) -> Self {
-        if missing == MissingRecords::default() {
+    pub fn with_notice(self, missing: MissingAuditRecords) -> Self {
+        if missing == MissingAuditRecords::default() {
             return self;
         }
         Self::Incomplete {

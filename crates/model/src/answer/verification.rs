@@ -21,7 +21,7 @@ pub struct AuditVerification {
 
 /// The records that an answer from the audit log could not use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct MissingRecords {
+pub struct MissingAuditRecords {
     pub gaps: Vec<AuditGap>,
     /// The first committed record that this node has not stored. `None` if it keeps up.
     pub unstored_from: Option<RecordIndex>,

@@ -99,10 +99,12 @@ pub struct BrokerOutage {
     /// The guard's objections in the last decision, if all of them are open requests.
     #[serde(default, skip_serializing_if = "is_default")]
     pub held_by_requests: Vec<Objection>,
-    /// The gap for which its failover was left to a person. Otherwise, the plan would start by
-    /// itself just when replication heals, or under a new Raft leader that lacks the readings.
+    /// The loss of records for which its failover was left to a person. Otherwise, the plan would
+    /// start by itself just when replication heals, or under a new Raft leader that lacks the
+    /// readings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gap_left_to_person: Option<BlockingFollowers>,
+    #[serde(rename = "gap_left_to_person")]
+    pub loss_left_to_person: Option<BlockingFollowers>,
 }
 
 /// What has happened since a broker's first failure. It survives new failures, and ends with the
@@ -115,8 +117,9 @@ pub struct Repair {
     /// The purposes of the plans that a person has rejected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rejections: BTreeSet<Purpose>,
-    /// The fault whose failover a person has rejected, or was asked about because of a gap. The
-    /// rejection and the question end when this fault is over, or when another one begins.
+    /// The fault whose failover a person has rejected, or was asked about because of missing
+    /// records. The rejection and the question end when this fault is over, or when another one
+    /// begins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fault_left_to_person: Option<FindingKind>,
     /// Whether a fast failover has removed replicas although Kafka responded to it in time. This
@@ -333,7 +336,7 @@ impl BrokerOutage {
             proposed_trial: None,
             reviews: OutageReviews::default(),
             held_by_requests: Vec::new(),
-            gap_left_to_person: None,
+            loss_left_to_person: None,
         }
     }
 

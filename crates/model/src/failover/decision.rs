@@ -45,9 +45,9 @@ impl Decision {
     }
 
     /// Returns the new leaders for whose missing records the plan needs an approval.
-    pub fn followers_with_gap(&self) -> Option<&BlockingFollowers> {
+    pub fn followers_with_missing_records(&self) -> Option<&BlockingFollowers> {
         self.blocking_followers()
-            .filter(|followers| followers.has_gap())
+            .filter(|followers| followers.may_lack_records())
     }
 }
 

@@ -30,7 +30,7 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_of_also_failed: BTreeMap<BrokerId, RecordsAtRisk>,
     /// How much its elections have used of
-    /// [`EXCESS_RECORDS_MAX`](crate::failover::gap::EXCESS_RECORDS_MAX).
+    /// [`EXCESS_RECORDS_MAX`](crate::failover::missing_records::EXCESS_RECORDS_MAX).
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub excess_records: u64,
 }
@@ -180,7 +180,7 @@ impl Outcome {
                 matches!(
                     why,
                     NotSentReason::PreconditionFailed
-                        | NotSentReason::Gap
+                        | NotSentReason::MissingRecords
                         | NotSentReason::EarlierStepFailed
                 )
             }
@@ -305,7 +305,8 @@ pub enum NotSentReason {
     /// The last check before an unregistration could not tell whether the broker responds.
     BrokerMayBeAlive,
     /// The new leaders lacked too many records, or an unknown number.
-    Gap,
+    #[serde(rename = "gap")]
+    MissingRecords,
 }
 
 /// When a failover has reached one of its stages.

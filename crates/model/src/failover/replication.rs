@@ -29,8 +29,9 @@ pub enum ElectionObstacle {
     Stalled,
     /// It leads the partition now, and has dropped out of the ISRs of other leaders.
     LeftIsrs,
-    /// It would lead, and lacks more records than [the limit](super::gap).
-    Gap,
+    /// It would lead, and lacks more records than [the limit](super::missing_records).
+    #[serde(rename = "gap")]
+    MissingRecords,
     /// It leads the partition now and may take records, but Tanist cannot read how many.
     UnreadLeader,
     /// It leads the partition now, and is not known to have the newest metadata. Until it learns of
@@ -43,17 +44,17 @@ pub enum ElectionObstacle {
 pub struct BlockingFollowers {
     pub cause: ElectionObstacle,
     pub brokers: BTreeSet<BrokerId>,
-    /// For [`ElectionObstacle::Gap`]: how many records they lack together.
+    /// For [`ElectionObstacle::MissingRecords`]: how many records they lack together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
 }
 
 impl BlockingFollowers {
     /// Returns whether the election could delete too many records, or an unknown number.
-    pub fn has_gap(&self) -> bool {
+    pub fn may_lack_records(&self) -> bool {
         matches!(
             self.cause,
-            ElectionObstacle::Gap
+            ElectionObstacle::MissingRecords
                 | ElectionObstacle::UnreadLeader
                 | ElectionObstacle::LeaderLacksMetadata
         )

@@ -144,7 +144,8 @@ pub enum Objection {
         limit: u32,
     },
     /// This leader may still run, and may have too many records that its followers lack.
-    GapUnknown(BrokerId),
+    #[serde(rename = "gap_unknown")]
+    MissingRecordsUnknown(BrokerId),
     /// Writes would wait for these followers after an election, and the failure may end sooner.
     FollowersLag(BTreeSet<BrokerId>),
     /// The process of the broker has ended. `isolate.command` could end the one that is starting.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
 use super::fast_failover::KafkaRelease;
-use super::gap::Gap;
+use super::missing_records::MissingRecords;
 use super::observation::{LogEndOffset, ProbeError, ProbeKind, ReadScope, Report};
 use super::plan::Purpose;
 use super::replication::{ElectionObstacle, ExhaustedThrottle, StuckRemedy};
@@ -56,13 +56,15 @@ pub struct Snapshot {
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     #[serde(rename = "fresh_log_ends")]
     pub fresh_log_end_offsets: PerReplica<LogEndOffset>,
-    /// What in-sync followers lack of their leaders' logs. Those that lack nothing are missing.
+    /// What in-sync followers lack of their leaders' logs. Those that lack nothing have no entry.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
-    pub gaps: PerReplica<Gap>,
-    /// Partitions whose gaps are not known, because their leader does not respond, and may have got
-    /// many records since its last reading.
+    #[serde(rename = "gaps")]
+    pub missing_records: PerReplica<MissingRecords>,
+    /// Partitions whose missing records are not known, because their leader does not respond, and
+    /// may have got many records since its last reading.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
-    pub unknown_gaps: PartitionSet,
+    #[serde(rename = "unknown_gaps")]
+    pub missing_records_unknown: PartitionSet,
     /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
     /// missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
@@ -145,9 +147,16 @@ impl Snapshot {
     }
 
     /// Returns what a follower lacks, or `None` if there is no recent reading of `leader`.
-    pub fn gap(&self, id: &PartitionId, leader: BrokerId, follower: BrokerId) -> Option<Gap> {
+    pub fn missing_records_of(
+        &self,
+        id: &PartitionId,
+        leader: BrokerId,
+        follower: BrokerId,
+    ) -> Option<MissingRecords> {
         let is_read = self.log_end_offsets.get(id, leader).is_some();
-        self.gaps.get(id, follower).or(is_read.then(Gap::default))
+        self.missing_records
+            .get(id, follower)
+            .or(is_read.then(MissingRecords::default))
     }
 
     /// Returns whether writes to the partition have waited for this follower for seconds.

@@ -393,9 +393,10 @@ fn after_rounds(logs: &[[u64; 3]]) -> Readings {
     readings
 }
 
-fn gap_of(follower: i32, readings: &Readings) -> Gap {
-    let gaps = readings.gaps(&PerReplica::default());
-    gaps.get(&partition(0), BrokerId(follower))
+fn missing_records_of(follower: i32, readings: &Readings) -> MissingRecords {
+    let missing_records = readings.missing_records(&PerReplica::default());
+    missing_records
+        .get(&partition(0), BrokerId(follower))
         .unwrap_or_default()
 }
 
@@ -410,20 +411,23 @@ fn reading_of_p0(broker: i32, ms: u64, offset: u64) -> OffsetsReading {
 #[test]
 fn burst_counts_for_each_follower_until_it_is_fetched() {
     let mut logs = vec![[0; 3], [9000, 0, 0], [9000, 0, 0]];
-    assert_eq!(gap_of(2, &after_rounds(&logs)).records, 9000);
+    assert_eq!(missing_records_of(2, &after_rounds(&logs)).records, 9000);
 
     logs.push([9000, 2000, 9000]);
-    assert_eq!(gap_of(2, &after_rounds(&logs)).records, 7000);
-    assert_eq!(gap_of(3, &after_rounds(&logs)), Gap::default());
+    assert_eq!(missing_records_of(2, &after_rounds(&logs)).records, 7000);
+    assert_eq!(
+        missing_records_of(3, &after_rounds(&logs)),
+        MissingRecords::default()
+    );
 }
 
 #[test]
-fn limit_is_the_traffic_from_before_the_gap() {
+fn limit_is_the_traffic_from_before_the_lag() {
     for (records_per_s, limit) in [(0, 10), (8000, 8000)] {
         let fetched = 5 * records_per_s;
         let burst = [fetched + 900_000, fetched, fetched];
         let readings = after_rounds(&[[0; 3], [fetched; 3], burst, burst]);
-        assert_eq!(gap_of(2, &readings).limit_records, limit);
+        assert_eq!(missing_records_of(2, &readings).limit_records, limit);
     }
 }
 
@@ -432,8 +436,8 @@ fn later_reading_of_a_follower_hides_no_lag() {
     let mut readings = after_rounds(&[[0; 3], [9000, 6000, 9000]]);
     readings.note_offsets(&reading_of_p0(2, 9000, 10_000));
 
-    let gap = gap_of(2, &readings);
-    assert_eq!((gap.records, gap.lag_records), (0, 3000));
+    let missing = missing_records_of(2, &readings);
+    assert_eq!((missing.records, missing.lag_records), (0, 3000));
 }
 
 #[test]
@@ -443,22 +447,22 @@ fn older_reading_of_a_follower_shows_no_lag() {
     leader.high_watermarks = [(partition(0), Offset(11_000))].into();
     readings.note_offsets(&leader);
 
-    assert_eq!(gap_of(2, &readings).lag_records, 3000);
-    assert_eq!(gap_of(3, &readings).lag_records, 0);
+    assert_eq!(missing_records_of(2, &readings).lag_records, 3000);
+    assert_eq!(missing_records_of(3, &readings).lag_records, 0);
 }
 
 #[test]
-fn withheld_high_watermark_hides_no_gap() {
+fn withheld_high_watermark_hides_no_missing_records() {
     let mut readings = after_rounds(&[]);
     read_p0(&mut readings, 0, [9000, 0, 0], None);
-    assert_eq!(gap_of(2, &readings).records, 9000);
+    assert_eq!(missing_records_of(2, &readings).records, 9000);
 }
 
 #[test]
-fn gap_stays_if_a_reading_lacks_the_partition() {
+fn missing_records_stay_if_a_reading_lacks_the_partition() {
     let mut readings = after_rounds(&[[9000, 0, 0]]);
     let mut without_p0 = offsets_reading(1, at(10_000), [].into());
     without_p0.high_watermarks = [(partition(1), Offset(0))].into();
     readings.note_offsets(&without_p0);
-    assert_eq!(gap_of(2, &readings).records, 9000);
+    assert_eq!(missing_records_of(2, &readings).records, 9000);
 }

@@ -5,7 +5,7 @@ use super::Readings;
 use tanist_failover::timing::{FENCED_WITHIN, REPLICATED_WITHIN};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::gap::{Gap, partition_limit};
+use tanist_model::failover::missing_records::{MissingRecords, partition_limit};
 
 impl Readings {
     /// Returns whether clients have written to a leader after its last response to this node. That
@@ -51,10 +51,10 @@ impl Readings {
         id: &PartitionId,
         leader: BrokerId,
         follower: BrokerId,
-        gap: Gap,
+        missing: MissingRecords,
         responded_at: Timestamp,
     ) -> u64 {
-        if !gap.lags_beyond_limit() {
+        if !missing.lags_beyond_limit() {
             return 0;
         }
 
@@ -66,9 +66,9 @@ impl Readings {
             // The reading has only met a batch on its way to the followers.
             (Some(replicated), _) if Some(replicated) == end_of(leader) => 0,
             (Some(replicated), Some(likely)) => likely.0.saturating_sub(replicated.0),
-            _ => gap.lag_records,
+            _ => missing.lag_records,
         };
-        lacking.saturating_sub(gap.limit_records)
+        lacking.saturating_sub(missing.limit_records)
     }
 
     /// Returns where a log ended at this time, if its traffic has stayed as in its last reading.

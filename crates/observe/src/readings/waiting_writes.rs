@@ -3,7 +3,7 @@
 //!
 //! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no
 //! records. This file looks at one partition at a time; `fetching` says which broker is to blame.
-//! The same records give the [`Gap`] of each follower.
+//! The same records give the [`MissingRecords`] of each follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::{BrokerLogEndOffsets, Readings, is_led_by};
 use tanist_failover::timing::{REPLICATED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::gap::{Gap, partition_limit};
+use tanist_model::failover::missing_records::{MissingRecords, partition_limit};
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
@@ -279,13 +279,14 @@ impl WaitingWrites {
         }
     }
 
-    /// Returns the gap of a follower with this log end offset, or `None` if it lacks nothing.
-    pub(super) fn gap(
+    /// Returns the missing records of a follower with this log end offset, or `None` if it lacks
+    /// nothing.
+    pub(super) fn missing_records_of(
         &self,
         id: &PartitionId,
         follower: BrokerId,
         end: Option<LogEndOffset>,
-    ) -> Option<Gap> {
+    ) -> Option<MissingRecords> {
         let write = self.0.get(id)?;
         let records = write.records_lacked_at(end);
         let lag = write.lags.get(&follower);
@@ -293,7 +294,7 @@ impl WaitingWrites {
         // A follower that never responds in time must not pass for one that keeps up.
         let measured_at = lag.map_or(write.exceeds_limit_since, |lag| lag.leader_read_at);
         let is_overdue = write.confirmed_at.since(measured_at) > LOG_END_OFFSETS_READ_WITHIN;
-        let gap = Gap {
+        let missing = MissingRecords {
             records,
             lag_records: if is_overdue {
                 records
@@ -302,7 +303,7 @@ impl WaitingWrites {
             },
             limit_records: write.limit_records,
         };
-        (gap.records > 0 || gap.lag_records > 0).then_some(gap)
+        (missing.records > 0 || missing.lag_records > 0).then_some(missing)
     }
 
     /// Returns the followers that lag beyond the limit of a partition, once for each partition.

@@ -11,7 +11,7 @@ use crate::readings::ReplicaLogEndOffset;
 use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::gap::Gap;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::{
     ClientTraffic, LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading, Reachability,
 };
@@ -101,12 +101,13 @@ impl ClientTrafficCheck {
     }
 
     /// Notes how long the followers need for the records from before the failure.
-    pub(super) fn note_lags(&mut self, gaps: &PerReplica<Gap>) {
+    pub(super) fn note_lags(&mut self, missing_records: &PerReplica<MissingRecords>) {
         for &id in &self.led_partitions {
-            for (follower, gap) in gaps.replica_values(id) {
-                if gap.lags_beyond_limit() {
+            for (follower, missing) in missing_records.replica_values(id) {
+                if missing.lags_beyond_limit() {
                     // The limit is a second of the traffic.
-                    let lag = Duration::from_secs(gap.lag_records / gap.limit_records.max(1) + 1);
+                    let lag =
+                        Duration::from_secs(missing.lag_records / missing.limit_records.max(1) + 1);
                     let caught_up_at = self.unreachable_at.plus(lag.min(FENCED_WITHIN));
                     self.caught_up_at = self.caught_up_at.max(caught_up_at);
                     self.lagging.insert((id, follower));

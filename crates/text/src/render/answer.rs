@@ -27,7 +27,7 @@ use tanist_model::failover::review::{ModelFailure, NoReview};
 use tanist_model::operator::chat::{Interpretation, Meaning, ModelTurn};
 use tanist_model::settings::people::{PeopleView, RoleSource};
 
-use super::audit::history::{missing_records, plan_name, record, verification};
+use super::audit::history::{missing_audit_records, plan_name, record, verification};
 use super::audit::incident::incidents;
 use super::change::advice::advice;
 use super::change::plan::refusal_text as change_refusal;
@@ -79,7 +79,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Verified(found) => verification(found, style),
         OperatorResponse::Incomplete { answer, missing } => {
             // The notice comes first, because long answers for assistants are cut off.
-            let notices = missing_records(missing)
+            let notices = missing_audit_records(missing)
                 .into_iter()
                 .map(|notice| line(notice.into()));
             notices.chain([answer_text(answer, style)]).collect()

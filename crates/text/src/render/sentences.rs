@@ -26,8 +26,8 @@ pub(super) use findings::{
     broker_state, diagnosis, evidence, finding, gray_vote, unreachable_votes,
 };
 pub(super) use obstacles::{
-    GAP_GROWS, SINGLE_NODE, blocking_followers, brokers_too_slow, election_obstacle, objection,
-    objections, people, reason_for_approval, ruling,
+    MISSING_RECORDS_GROW, SINGLE_NODE, blocking_followers, brokers_too_slow, election_obstacle,
+    objection, objections, people, reason_for_approval, ruling,
 };
 pub(super) use outcomes::step_status;
 pub(super) use plans::{action, origin, plan_in_short, risk, when};

@@ -66,7 +66,9 @@ impl BugInjector {
                 double_refusal(observation)
             }
             (InjectedBug::HidesLag, Event::Observed(observation)) => hide_lag(observation),
-            (InjectedBug::HidesGaps, Event::Observed(observation)) => hide_gaps(observation),
+            (InjectedBug::HidesMissingRecords, Event::Observed(observation)) => {
+                hide_missing_records(observation)
+            }
             (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
                 self.hide_metadata_lag(&mut observation);
                 vec![Event::Observed(observation)]
@@ -304,7 +306,7 @@ fn hide_lag(mut observation: Observation) -> Vec<Event> {
     vec![Event::Observed(observation)]
 }
 
-fn hide_gaps(mut observation: Observation) -> Vec<Event> {
+fn hide_missing_records(mut observation: Observation) -> Vec<Event> {
     if let Fact::Offsets(reading) | Fact::Sample(reading) = &mut observation.fact {
         for (id, end) in &mut reading.log_end_offsets {
             if let Some(high_watermark) = reading.high_watermarks.get(id) {

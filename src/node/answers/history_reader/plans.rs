@@ -7,7 +7,7 @@ use super::{HistoryReader, decode_entry, history_unavailable};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::{IncidentState, IncidentView, PlanState, PlanView};
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::input::DigestPrefix;
@@ -34,15 +34,15 @@ impl HistoryReader {
         let copy = active.clone();
         let read = async move {
             let plans = self.plans(copy, incidents).await?;
-            let missing = self.missing_records().await?;
+            let missing = self.missing_audit_records().await?;
             Ok::<_, AuditError>((plans, missing))
         };
         let (plans, missing) = match tokio::time::timeout(DETAILS_TIMEOUT, read).await {
             Ok(Ok(found)) => found,
             Ok(Err(_)) | Err(_) => {
-                let missing = MissingRecords {
+                let missing = MissingAuditRecords {
                     is_unreadable: true,
-                    ..MissingRecords::default()
+                    ..MissingAuditRecords::default()
                 };
                 (active, missing)
             }

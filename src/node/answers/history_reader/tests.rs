@@ -221,7 +221,7 @@ async fn unstored_records_fail_the_export_and_get_a_notice() {
     node.set_head(ME, beyond(node.head, 1));
     assert_eq!(node.ask(export(6)).await.0, ExitStatus::No);
 
-    let missing = node.reader.missing_records().await.unwrap();
+    let missing = node.reader.missing_audit_records().await.unwrap();
     let answer = node
         .reader
         .show(RecordIndex(1))

@@ -235,8 +235,10 @@ pub enum Ineligible {
     /// A follower does not fetch, and an election would restart Kafka's wait for it. The old
     /// leader may only be pausing.
     FollowerStalled,
-    /// The leader may still run, and the gap is unknown or a follower is too far behind.
-    GapUnknown,
+    /// The leader may still run, and the number of missing records is unknown or a follower is too
+    /// far behind.
+    #[serde(rename = "gap_unknown")]
+    MissingRecordsUnknown,
     /// The partition has returned to the failed broker after each of two failovers.
     KeepsReturning,
     /// The leader is only silent and may be pausing, and has too many busier partitions.

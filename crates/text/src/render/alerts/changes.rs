@@ -64,7 +64,7 @@ pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText
             actions::show_change(change)
         ),
     ];
-    let harm = if followers.has_gap() {
+    let harm = if followers.may_lack_records() {
         "delete records"
     } else {
         "stop writes"

@@ -603,7 +603,7 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
             "Another leader would delete at least {} that followers have not replicated. Producers \
              with acks=1 do not send them again. The number {}. A plan waits for your approval: {}",
             count_text(*records, "record"),
-            sentences::GAP_GROWS,
+            sentences::MISSING_RECORDS_GROW,
             actions::show_plan(plan)
         ),
         Response::Doubted { plan, doubt } => text!(

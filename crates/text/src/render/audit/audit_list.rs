@@ -1,7 +1,7 @@
 //! The records that a search has found, as a table or as CSV.
 
 use tanist_model::answer::audit::{AuditEntry, RecordList};
-use tanist_model::answer::verification::MissingRecords;
+use tanist_model::answer::verification::MissingAuditRecords;
 
 use super::history::{record, subjects, summary, unknown_period};
 use crate::render::Style;
@@ -154,8 +154,8 @@ fn csv_cell(text: &str) -> String {
 }
 
 /// Returns a CSV row of the kind `missing` for each range of records that an export lacks.
-pub fn csv_missing_rows(missing: &MissingRecords) -> String {
-    crate::render::missing_records(missing)
+pub fn csv_missing_rows(missing: &MissingAuditRecords) -> String {
+    crate::render::missing_audit_records(missing)
         .iter()
         .map(|notice| csv_missing_row(notice))
         .collect()

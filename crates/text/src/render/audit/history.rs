@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::verification::{
-    AuditVerification, ChainFault, HeadSource, MissingRecords,
+    AuditVerification, ChainFault, HeadSource, MissingAuditRecords,
 };
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
@@ -404,7 +404,7 @@ pub(crate) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String
 }
 
 /// Returns a sentence for each range of records that an answer could not use.
-pub fn missing_records(missing: &MissingRecords) -> Vec<String> {
+pub fn missing_audit_records(missing: &MissingAuditRecords) -> Vec<String> {
     let gaps = missing
         .gaps
         .iter()

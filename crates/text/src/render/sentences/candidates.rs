@@ -56,7 +56,7 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::FailedBroker => "it is the failed broker",
         Ineligible::NotInIsr => "it was not in the ISR",
         Ineligible::LogEndOffsetUnknown => "its log end offset was unknown",
-        Ineligible::GapUnknown => {
+        Ineligible::MissingRecordsUnknown => {
             "the old leader may still be running, and may have many records that a follower lacks"
         }
         Ineligible::KeepsReturning => {

@@ -211,7 +211,7 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
             "an election would pause writes for the lag of {}, and the failure may end sooner",
             join_and(followers)
         ),
-        Objection::GapUnknown(broker) => {
+        Objection::MissingRecordsUnknown(broker) => {
             format!("{broker} may still run, and may have acks=1 records that its followers lack")
         }
         Objection::ProcessEnded(broker) => {
@@ -373,7 +373,7 @@ pub(in crate::render) fn brokers_too_slow() -> String {
 }
 
 /// What becomes of a number of unreplicated records while its plan waits.
-pub(in crate::render) const GAP_GROWS: &str =
+pub(in crate::render) const MISSING_RECORDS_GROW: &str =
     "grows while producers write more than the followers replicate";
 
 /// Says why new leaders would do harm, and what helps. Has no final full stop.
@@ -382,7 +382,7 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
     let advice = match followers.cause {
         ElectionObstacle::Throttle => "raise or remove that throttle".to_owned(),
         ElectionObstacle::Finding(_) | ElectionObstacle::Stalled => format!("repair {brokers}"),
-        ElectionObstacle::Gap | ElectionObstacle::UnreadLeader => {
+        ElectionObstacle::MissingRecords | ElectionObstacle::UnreadLeader => {
             return format!(
                 "an election could delete acks=1 records, because {}",
                 election_obstacle(followers)
@@ -410,8 +410,8 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
 /// can delete many more records than the plan has counted.
 pub(in crate::render) fn reason_for_approval(followers: &BlockingFollowers) -> String {
     let reason = blocking_followers(followers);
-    if followers.cause == ElectionObstacle::Gap {
-        format!("{reason}. That number is from the time of the plan, and {GAP_GROWS}")
+    if followers.cause == ElectionObstacle::MissingRecords {
+        format!("{reason}. That number is from the time of the plan, and {MISSING_RECORDS_GROW}")
     } else {
         reason
     }
@@ -438,7 +438,7 @@ pub(in crate::render) fn election_obstacle(followers: &BlockingFollowers) -> Str
                 .iter()
                 .map(|broker| problem(kind, *broker)),
         ),
-        ElectionObstacle::Gap => {
+        ElectionObstacle::MissingRecords => {
             let records = count_text(followers.records.unwrap_or_default(), "record");
             format!("{brokers} had fallen behind by {records}")
         }

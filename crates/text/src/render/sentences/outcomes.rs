@@ -77,7 +77,7 @@ pub fn not_sent(why: NotSentReason) -> &'static str {
         NotSentReason::SlowCommit => "the Tanist nodes had stored the plan too slowly",
         NotSentReason::TermChanged => "another Tanist node had become leader",
         NotSentReason::PreconditionFailed => "the cluster had changed",
-        NotSentReason::Gap => "the election could have deleted too many records",
+        NotSentReason::MissingRecords => "the election could have deleted too many records",
         NotSentReason::Paused => "Tanist had been paused",
         NotSentReason::EarlierStepFailed => "an earlier step had failed",
         NotSentReason::BrokerMayBeAlive => {

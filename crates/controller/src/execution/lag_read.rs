@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::StepContext;
 use crate::event::Effect;
-use tanist_failover::guard::GapBudget;
+use tanist_failover::guard::LossBudget;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, ProbeKind, ProbeRequest};
 use tanist_model::failover::plan::{Plan, Step};
 
 #[derive(Debug)]
-pub(super) struct GapRead {
+pub(super) struct LagRead {
     pub(super) began_at: Timestamp,
     /// Each partition with its old and its new leader.
     elections: Vec<(PartitionId, BrokerId, BrokerId)>,
@@ -23,13 +23,13 @@ pub(super) struct GapRead {
     lag_wanted: BTreeSet<BrokerId>,
 }
 
-impl GapRead {
+impl LagRead {
     /// Asks the ISRs. Returns `None` if the step replaces no such leader.
     pub(super) fn begin(
         context: &mut StepContext<'_>,
         plan: &Plan,
         step: &Step,
-        budget: &GapBudget,
+        budget: &LossBudget,
     ) -> Option<Self> {
         let lacks_followers = plan
             .failed_brokers()

@@ -1,12 +1,13 @@
-//! The rule that no election deletes more records than [the limit](tanist_model::failover::gap).
+//! The rule that no election deletes more records than [the
+//! limit](tanist_model::failover::missing_records).
 //!
 //! What counts depends on the old leader, and not on who has made the plan:
 //!
 //! | the old leader | what counts |
 //! | --- | --- |
 //! | works | the new leader's lag, which is read again just before each step |
-//! | has a gray failure | the gap |
-//! | does not respond | the gap. While Kafka would still wait, so does a plan with too much lag |
+//! | has a gray failure | the missing records |
+//! | does not respond | the missing records. While Kafka would still wait, so does a plan with too much lag |
 //! | has crashed | nothing, because Kafka would delete the same records. But the new leader's lag counts if Kafka's own choice cannot be read |
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
@@ -24,14 +25,14 @@ use crate::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::gap::{EXCESS_RECORDS_MAX, Gap};
+use tanist_model::failover::missing_records::{EXCESS_RECORDS_MAX, MissingRecords};
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::plan::{Action, Candidate, LeaderChoice, Origin, Plan, Step};
 use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 
-pub(super) enum GapRuling {
+pub(super) enum LossRuling {
     WithinLimit,
     LeftToPerson(BlockingFollowers),
     Held(Objection),
@@ -63,25 +64,25 @@ struct Total {
     followers: BTreeSet<BrokerId>,
 }
 
-pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> GapRuling {
+pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> LossRuling {
     let asks_person = matches!(plan.origin, Origin::Finding { .. } | Origin::Undo { .. });
     match (
-        PlanGaps::of(plan, None, context).objection(plan, None),
+        PlanLoss::of(plan, None, context).objection(plan, None),
         earlier_question(plan, context),
     ) {
         (Some(Objection::WouldStallOrTruncate(followers)), _) if asks_person => {
-            GapRuling::LeftToPerson(followers)
+            LossRuling::LeftToPerson(followers)
         }
-        (_, Some(followers)) => GapRuling::LeftToPerson(followers),
-        (Some(objection), None) => GapRuling::Held(objection),
+        (_, Some(followers)) => LossRuling::LeftToPerson(followers),
+        (Some(objection), None) => LossRuling::Held(objection),
         (None, None) => {
-            lag_objection(plan, context).map_or(GapRuling::WithinLimit, GapRuling::Held)
+            lag_objection(plan, context).map_or(LossRuling::WithinLimit, LossRuling::Held)
         }
     }
 }
 
-/// Returns the gap for which the failover of one of these leaders already waits for a person. If
-/// that gap was unknown, a reading of the leader settles the question.
+/// Returns the loss for which the failover of one of these leaders already waits for a person. If
+/// its size was unknown, a reading of the leader settles the question.
 fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
     let snapshot = context.snapshot;
     plan.failed_brokers()
@@ -89,17 +90,17 @@ fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingF
         .filter(|broker| plan.elections().any(|moved| moved.leader == Some(*broker)))
         .filter(|broker| old_leader(*broker, plan, context) != OldLeader::Crashed)
         .find_map(|broker| {
-            let gap = snapshot.outage(broker)?.gap_left_to_person.clone()?;
+            let loss = snapshot.outage(broker)?.loss_left_to_person.clone()?;
             let is_unread = snapshot
                 .missing
                 .contains(&MissingData::LogEndOffsets(broker));
-            (gap.records.is_some() || is_unread).then_some(gap)
+            (loss.records.is_some() || is_unread).then_some(loss)
         })
 }
 
 /// What the elections of a plan or of one step would delete.
 #[derive(Debug, Default)]
-pub(super) struct PlanGaps {
+pub(super) struct PlanLoss {
     known: Total,
     /// The lag behind leaders that are newly unreachable.
     likely: Total,
@@ -111,7 +112,7 @@ pub(super) struct PlanGaps {
     overtaken: Total,
 }
 
-impl PlanGaps {
+impl PlanLoss {
     /// Looks at the whole plan, or only at the step that is about to be sent.
     pub(super) fn of(plan: &Plan, next_step: Option<&Step>, context: &GuardContext<'_>) -> Self {
         let snapshot = context.snapshot;
@@ -120,17 +121,19 @@ impl PlanGaps {
         let can_wait = plan.origin.can_wait();
         let mut leaders = BTreeMap::new();
         let mut choices = None;
-        let mut gaps = Self::default();
-        gaps.add_earlier_excess(excess_of_earlier_plans(plan, context));
+        let mut loss = Self::default();
+        loss.add_earlier_excess(excess_of_earlier_plans(plan, context));
 
         for election in steps.iter().flat_map(|step| step.elections(metadata)) {
             let Some(leader) = election.present_leader(metadata) else {
                 continue;
             };
             let follower = election.new_leader;
-            let reading = snapshot.gap(&election.partition, leader, follower);
-            let gap = reading.unwrap_or_default();
-            let is_outdated = snapshot.unknown_gaps.contains(&election.partition);
+            let reading = snapshot.missing_records_of(&election.partition, leader, follower);
+            let missing = reading.unwrap_or_default();
+            let is_outdated = snapshot
+                .missing_records_unknown
+                .contains(&election.partition);
             let is_unread = is_outdated
                 || snapshot
                     .missing
@@ -141,32 +144,32 @@ impl PlanGaps {
                 .or_insert_with(|| old_leader(leader, plan, context));
             let takes_records = matches!(state, OldLeader::Works | OldLeader::LacksFollowers);
             if can_wait && takes_records && !context.has_newest_metadata(leader) {
-                gaps.leaders_without_metadata.insert(leader);
+                loss.leaders_without_metadata.insert(leader);
             }
 
             match state {
                 OldLeader::Crashed => {
                     if is_kafkas_choice_unread(&election.partition, plan, context) {
-                        gaps.known.add(gap.lag_records, gap, follower);
+                        loss.known.add(missing.lag_records, missing, follower);
                     }
                     continue;
                 }
                 OldLeader::Works if is_unread => {
-                    gaps.unread_leaders.insert(leader);
+                    loss.unread_leaders.insert(leader);
                     continue;
                 }
                 // Until the read before a step, the follower's reading can be seconds older or newer.
                 OldLeader::Works if next_step.is_none() => {
-                    gaps.known.add(gap.lag_records, gap, follower);
+                    loss.known.add(missing.lag_records, missing, follower);
                     continue;
                 }
                 OldLeader::LacksFollowers if is_unread => {
-                    gaps.unread_leaders.insert(leader);
+                    loss.unread_leaders.insert(leader);
                 }
                 OldLeader::LacksFollowers | OldLeader::TakesNoRecords
                     if reading.is_none() && !is_unread && !can_wait && next_step.is_none() =>
                 {
-                    gaps.awaited_leader = Some(leader);
+                    loss.awaited_leader = Some(leader);
                 }
                 OldLeader::LacksFollowers
                     if next_step.is_some()
@@ -178,25 +181,25 @@ impl PlanGaps {
                             context,
                         ) =>
                 {
-                    gaps.overtaken.add(gap.records, gap, follower);
+                    loss.overtaken.add(missing.records, missing, follower);
                 }
                 OldLeader::NewlyUnreachable => {
-                    gaps.likely
-                        .add(gap.records.max(gap.lag_records), gap, follower);
-                    if can_wait || gaps.likely.exceeds_limit() {
-                        gaps.awaited_leader = Some(leader);
+                    loss.likely
+                        .add(missing.records.max(missing.lag_records), missing, follower);
+                    if can_wait || loss.likely.exceeds_limit() {
+                        loss.awaited_leader = Some(leader);
                     }
                     if is_outdated && !can_wait {
-                        gaps.unread_leaders.insert(leader);
+                        loss.unread_leaders.insert(leader);
                     }
                 }
                 // It never responds to the read before a step, so that alone says nothing new.
                 OldLeader::LongUnreachable if is_outdated && next_step.is_none() => {
-                    gaps.unread_leaders.insert(leader);
+                    loss.unread_leaders.insert(leader);
                 }
                 _ => {}
             }
-            gaps.known.add(gap.records, gap, follower);
+            loss.known.add(missing.records, missing, follower);
         }
 
         // Kafka elects when a reassignment has replaced the leader's replica. Tanist cannot choose
@@ -208,13 +211,13 @@ impl PlanGaps {
                 .and_then(|known| known.leader)
                 && !change.to.contains(&leader)
                 && let Some(&follower) = change.to.first()
-                && let Some(gap) = snapshot.gaps.get(&change.partition, follower)
+                && let Some(missing) = snapshot.missing_records.get(&change.partition, follower)
                 && old_leader(leader, plan, context) == OldLeader::Works
             {
-                gaps.known.add(gap.lag_records, gap, follower);
+                loss.known.add(missing.lag_records, missing, follower);
             }
         }
-        gaps
+        loss
     }
 
     /// Adds records that earlier steps or plans have used of the limit.
@@ -239,7 +242,7 @@ impl PlanGaps {
             Origin::Change { despite, .. } => despite.contains(&cause),
             _ => approved == Some(cause),
         };
-        let accepts_gap = is_accepted(ElectionObstacle::Gap);
+        let accepts_missing_records = is_accepted(ElectionObstacle::MissingRecords);
         // A plan is approved with one cause, and both of these mean a loss of unknown size.
         let accepts_unknown_loss = is_accepted(ElectionObstacle::UnreadLeader)
             || is_accepted(ElectionObstacle::LeaderLacksMetadata);
@@ -255,17 +258,20 @@ impl PlanGaps {
         // records that no follower had, and not of those that another choice would now keep.
         if self.overtaken.exceeds_limit() {
             wait_for(
-                ElectionObstacle::Gap,
+                ElectionObstacle::MissingRecords,
                 self.overtaken.followers,
                 Some(self.overtaken.records),
             )
-        } else if self.known.exceeds_limit() && !accepts_gap {
+        } else if self.known.exceeds_limit() && !accepts_missing_records {
             wait_for(
-                ElectionObstacle::Gap,
+                ElectionObstacle::MissingRecords,
                 self.known.followers,
                 Some(self.known.records),
             )
-        } else if !self.unread_leaders.is_empty() && !accepts_gap && !accepts_unknown_loss {
+        } else if !self.unread_leaders.is_empty()
+            && !accepts_missing_records
+            && !accepts_unknown_loss
+        {
             wait_for(ElectionObstacle::UnreadLeader, self.unread_leaders, None)
         } else if !self.leaders_without_metadata.is_empty() && !accepts_unknown_loss {
             wait_for(
@@ -273,10 +279,10 @@ impl PlanGaps {
                 self.leaders_without_metadata,
                 None,
             )
-        } else if accepts_gap {
+        } else if accepts_missing_records {
             None
         } else {
-            self.awaited_leader.map(Objection::GapUnknown)
+            self.awaited_leader.map(Objection::MissingRecordsUnknown)
         }
     }
 }
@@ -333,8 +339,12 @@ fn has_rival_caught_up(
                 .score()
                 .is_some_and(|own| own.standing() <= winner.standing())
         })
-        .filter_map(|rival| context.snapshot.gap(id, leader, rival.broker))
-        .any(|gap| gap.records <= gap.limit_records)
+        .filter_map(|rival| {
+            context
+                .snapshot
+                .missing_records_of(id, leader, rival.broker)
+        })
+        .any(|missing| missing.records <= missing.limit_records)
 }
 
 /// Returns how much of the limit the earlier plans of the same failover, failback or change have
@@ -381,8 +391,8 @@ fn lag_objection(plan: &Plan, context: &GuardContext<'_>) -> Option<Objection> {
             .elections()
             .filter(|moved| moved.leader == Some(broker));
         for id in taken.flat_map(|moved| moved.partitions.iter()) {
-            for (follower, gap) in context.snapshot.gaps.replica_values(id) {
-                lag.add(gap.lag_records, gap, follower);
+            for (follower, missing) in context.snapshot.missing_records.replica_values(id) {
+                lag.add(missing.lag_records, missing, follower);
             }
         }
     }
@@ -424,12 +434,12 @@ fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldL
 }
 
 impl Total {
-    fn add(&mut self, records: u64, gap: Gap, follower: BrokerId) {
-        if records > gap.limit_records {
+    fn add(&mut self, records: u64, missing: MissingRecords, follower: BrokerId) {
+        if records > missing.limit_records {
             self.records = self.records.saturating_add(records);
             self.excess_records = self
                 .excess_records
-                .saturating_add(records - gap.limit_records);
+                .saturating_add(records - missing.limit_records);
             self.followers.insert(follower);
         }
     }

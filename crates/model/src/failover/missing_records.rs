@@ -15,7 +15,7 @@ const PARTITION_LIMIT_RECORDS_MIN: u64 = 10;
 
 /// What an in-sync follower lacks of its leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Gap {
+pub struct MissingRecords {
     /// The records in the leader's last reading that the follower is not known to have.
     pub records: u64,
     /// What the follower lacked just after a reading of the leader. It has fetched some of these
@@ -25,7 +25,7 @@ pub struct Gap {
     pub limit_records: u64,
 }
 
-impl Gap {
+impl MissingRecords {
     /// Returns whether the follower lags by more than its partition may lack.
     pub fn lags_beyond_limit(self) -> bool {
         self.lag_records > self.limit_records
