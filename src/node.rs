@@ -75,7 +75,7 @@ use tanist_controller::event::{AuditReport, NodeRole, PauseFile};
 use tanist_controller::state::State;
 use tanist_controller::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_failover::policy::Mode;
-use tanist_kafka_client::wire::{Reword, Rights};
+use tanist_kafka_client::wire::{AccessMode, Reword};
 use tanist_kafka_client::{KafkaOptions, KafkaProbe, TcpNetwork};
 use tanist_kafka_operations::Client;
 use tanist_kafka_operations::timing::PollIntervals;
@@ -352,16 +352,16 @@ impl SharedParts<'_> {
         let (model_problem, reviewer) = watch::channel(None);
         tasks.push(tokio::spawn(check_model(self.model.clone(), model_problem)));
 
-        let needed_rights = if self.settings.is_single_node() {
-            Rights::ReadOnly
+        let needed_access_mode = if self.settings.is_single_node() {
+            AccessMode::ReadOnly
         } else {
-            Rights::ReadWrite
+            AccessMode::ReadWrite
         };
         let (found_permissions, permissions) = watch::channel(PermissionProblem::default());
         tasks.push(tokio::spawn(check_permissions(
             self.kafka.clone(),
             self.mode.clone(),
-            needed_rights,
+            needed_access_mode,
             found_permissions,
         )));
 
@@ -657,12 +657,12 @@ fn now() -> Now {
     }
 }
 
-/// Changes the rights of the connections when people change the mode.
+/// Changes the access mode of the connections when people change `act.mode`.
 async fn follow_mode(client: Arc<Client<TcpNetwork>>, mut mode: watch::Receiver<Mode>) {
     while mode.changed().await.is_ok() {
         let new = *mode.borrow_and_update();
         tracing::info!(mode = ?new, "the mode has changed");
-        client.network.set_rights(rights(new));
+        client.network.set_access_mode(access_mode(new));
     }
 }
 
@@ -756,7 +756,9 @@ fn kafka_options(
         brokers: bootstrap,
         connect,
         ..
-    } = kafka.clone().with_rights(rights(settings.policy.mode));
+    } = kafka
+        .clone()
+        .with_access_mode(access_mode(settings.policy.mode));
     let intervals = PollIntervals {
         ping_timeout: settings.policy.detect.timeout_max(),
         ..intervals
@@ -771,10 +773,10 @@ fn kafka_options(
     }
 }
 
-fn rights(mode: Mode) -> Rights {
+fn access_mode(mode: Mode) -> AccessMode {
     match mode {
-        Mode::Observe => Rights::ReadOnly,
-        Mode::Approve | Mode::Auto => Rights::ReadWrite,
+        Mode::Observe => AccessMode::ReadOnly,
+        Mode::Approve | Mode::Auto => AccessMode::ReadWrite,
     }
 }
 

@@ -22,8 +22,8 @@ use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_kafka_client::wire::{
-    ClusterView, Configured, Connection, LogDir, LoginError, RegisteredBroker, ResponseError,
-    Rights, Setting, WireError, is_denial,
+    AccessMode, ClusterView, Configured, Connection, LogDir, LoginError, RegisteredBroker,
+    ResponseError, Setting, WireError, is_denial,
 };
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::checkup::{
@@ -204,7 +204,7 @@ async fn check_all_brokers(
         hidden_partitions,
         unusable_brokers,
         broker_timeouts,
-        ..check(kafka, connection, cluster, known, Rights::ReadWrite).await
+        ..check(kafka, connection, cluster, known, AccessMode::ReadWrite).await
     }
 }
 

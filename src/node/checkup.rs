@@ -16,8 +16,8 @@ use super::kafka_access::KafkaAccess;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_failover::policy::Mode;
 use tanist_kafka_client::wire::{
-    Allowed, Api, ClusterView, Configured, Connection, ElectionKind, Endpoint, MetadataView,
-    Operation, Order, PartitionOutcome, ReplicaSide, ResponseError, Rights, TopicFilter,
+    AccessMode, Allowed, Api, ClusterView, Configured, Connection, ElectionKind, Endpoint,
+    MetadataView, Operation, Order, PartitionOutcome, ReplicaSide, ResponseError, TopicFilter,
     TopicPartition, WireError,
 };
 use tanist_kafka_operations::ReplicationFactorChange;
@@ -45,12 +45,12 @@ pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) 
     let checkup = async {
         let (connection, cluster) = connect(kafka).await.ok()?;
         // In mode `observe`, a node sends nothing that could change Kafka.
-        let rights = if known.mode == Mode::Observe {
-            Rights::ReadOnly
+        let access_mode = if known.mode == Mode::Observe {
+            AccessMode::ReadOnly
         } else {
-            Rights::ReadWrite
+            AccessMode::ReadWrite
         };
-        Some(check(kafka, &connection, cluster, known, rights).await)
+        Some(check(kafka, &connection, cluster, known, access_mode).await)
     };
 
     tokio::time::timeout(NODE_CHECK_TIMEOUT, checkup)
@@ -65,7 +65,7 @@ pub(crate) async fn check(
     connection: &Connection,
     cluster: ClusterView,
     settings: CheckupSettings,
-    rights: Rights,
+    access_mode: AccessMode,
 ) -> Checkup {
     let metadata = connection.metadata(TopicFilter::All, DOCTOR_TIMEOUT).await;
     let allowed = connection
@@ -94,7 +94,7 @@ pub(crate) async fn check(
     );
 
     let move_leadership = match changes(Ability::MoveLeadership) {
-        Access::Allowed => check_moves(kafka, &quorum, rights).await,
+        Access::Allowed => check_moves(kafka, &quorum, access_mode).await,
         not_allowed => not_allowed,
     };
     let remove_from_isr = match &move_leadership {
@@ -511,9 +511,9 @@ fn change_access(
 
 /// Finds out whether a user with the right to move leadership can do so. The guard holds every plan
 /// back while `DescribeQuorum` fails, and an election begins with a reassignment.
-async fn check_moves(kafka: &KafkaAccess, quorum: &Access, rights: Rights) -> Access {
+async fn check_moves(kafka: &KafkaAccess, quorum: &Access, access_mode: AccessMode) -> Access {
     match quorum {
-        Access::Allowed if rights == Rights::ReadWrite => {
+        Access::Allowed if access_mode == AccessMode::ReadWrite => {
             match try_change(kafka, HarmlessChange::Reassignments(1)).await {
                 Access::Allowed => try_change(kafka, HarmlessChange::Election).await,
                 not_allowed => not_allowed,
@@ -539,7 +539,7 @@ enum HarmlessChange {
 
 /// Finds out whether Kafka accepts a request from a user who has the right for it.
 async fn try_change(kafka: &KafkaAccess, change: HarmlessChange) -> Access {
-    let kafka = kafka.clone().with_rights(Rights::ReadWrite);
+    let kafka = kafka.clone().with_access_mode(AccessMode::ReadWrite);
     let mut access = Access::NoResponse("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
         access = match send_change(endpoint, &kafka, change).await {

@@ -14,7 +14,7 @@ use super::services::permissions::PermissionProblem;
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
 use tanist_kafka_client::wire::{
-    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions,
+    AccessMode, ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, SaslOptions,
     Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
 };
 use tanist_model::basics::ids::ClusterId;
@@ -60,15 +60,15 @@ impl KafkaAccess {
             brokers: endpoints(&settings.kafka.bootstrap_servers),
             connect: Options {
                 security,
-                ..Options::new(Rights::ReadOnly)
+                ..Options::new(AccessMode::ReadOnly)
             },
             own_certificates: OwnCertificate::all(settings).into(),
             trio_files: TrioFilesCheck::new(settings).map(Arc::new),
         }
     }
 
-    pub(super) fn with_rights(mut self, rights: Rights) -> Self {
-        self.connect.rights = rights;
+    pub(super) fn with_access_mode(mut self, access_mode: AccessMode) -> Self {
+        self.connect.access_mode = access_mode;
         self
     }
 

@@ -11,7 +11,7 @@ use futures::future::join_all;
 
 use super::TcpNetwork;
 use super::wire::{
-    Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Response, Rights,
+    AccessMode, Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Response,
     TopicPartition, WireError, is_denial,
 };
 use tanist_kafka_operations::Client;
@@ -69,12 +69,12 @@ struct GroupsOfBroker {
 }
 
 impl GroupReader {
-    /// Does not connect yet. The connections will be read-only, whatever rights `options` has.
+    /// Does not connect yet. The connections will be read-only, whatever access mode `options` has.
     pub fn new(client: Arc<Client<TcpNetwork>>, options: &Options) -> Self {
         // With a client ID of its own, a quota for that ID does not slow down the pings.
         let client_id = Arc::from("tanist-groups");
         let options = Options {
-            rights: Rights::ReadOnly,
+            access_mode: AccessMode::ReadOnly,
             client_id,
             frame_bytes_max: 64 << 20,
             ..options.clone()

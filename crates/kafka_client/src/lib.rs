@@ -33,8 +33,8 @@ const OBSERVATIONS_MAX: usize = 1_024;
 pub struct KafkaOptions {
     /// The first brokers to connect to.
     pub bootstrap: Vec<Endpoint>,
-    /// How connections are opened. The rights apply only to the steps of plans; probes can never
-    /// change Kafka.
+    /// How connections are opened. The access mode applies only to the steps of plans; probes can
+    /// never change Kafka.
     pub connect: Options,
     /// The ID of the cluster. If it is not set, the first cluster that responds is accepted.
     pub cluster: Option<ClusterId>,

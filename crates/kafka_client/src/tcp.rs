@@ -15,7 +15,7 @@ use tracing::Instrument as _;
 use super::KafkaOptions;
 use super::requests::{Directory, Exchange};
 use super::wire::{
-    CloseReason, Connection, Endpoint, Obstacle, Options, Response, Rights, Sent, WireError,
+    AccessMode, CloseReason, Connection, Endpoint, Obstacle, Options, Response, Sent, WireError,
 };
 use tanist_kafka_operations::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, Term};
@@ -29,7 +29,7 @@ use tanist_platform::critical_task::exit_on_panic;
 #[derive(Debug)]
 pub struct TcpNetwork {
     bootstrap: Vec<Endpoint>,
-    /// The rights change with the mode.
+    /// The access mode changes with `act.mode`.
     connect: Mutex<Options>,
     directory: Arc<Mutex<Directory>>,
     role: watch::Receiver<NodeRole>,
@@ -70,9 +70,10 @@ impl TcpNetwork {
         }
     }
 
-    /// Changes whether steps may change Kafka. Connections with other rights are not used again.
-    pub fn set_rights(&self, rights: Rights) {
-        lock(&self.connect).rights = rights;
+    /// Changes whether steps may change Kafka. Connections with another access mode are not used
+    /// again.
+    pub fn set_access_mode(&self, access_mode: AccessMode) {
+        lock(&self.connect).access_mode = access_mode;
     }
 
     /// Returns the address of each broker that a reply has named.
@@ -87,19 +88,19 @@ impl TcpNetwork {
         }
     }
 
-    fn rights(&self, purpose: Purpose) -> Rights {
+    fn access_mode(&self, purpose: Purpose) -> AccessMode {
         if purpose == Purpose::Steps {
-            lock(&self.connect).rights
+            lock(&self.connect).access_mode
         } else {
-            Rights::ReadOnly
+            AccessMode::ReadOnly
         }
     }
 
-    /// Returns the connection, unless it has failed or the address or the rights have changed.
+    /// Returns the connection, unless it has failed or the address or the access mode has changed.
     fn current(&self, connection: &TcpConnection) -> Option<Arc<Connection>> {
         let open = lock(&connection.open).clone()?;
         let is_current = self.address(connection.peer).as_ref() == Some(open.peer())
-            && open.rights() == self.rights(connection.purpose);
+            && open.access_mode() == self.access_mode(connection.purpose);
         is_current.then_some(open)
     }
 }
@@ -128,9 +129,9 @@ impl Network for TcpNetwork {
             )
         };
         let address = self.address(peer).ok_or_else(unknown)?;
-        let rights = self.rights(purpose);
+        let access_mode = self.access_mode(purpose);
         let options = Options {
-            rights,
+            access_mode,
             connect_within: within,
             ..lock(&self.connect).clone()
         };

@@ -47,7 +47,7 @@ mod tests;
 pub use kafka_protocol::ResponseError;
 
 pub use admin::{Altered, Configured, Setting, Settings, TopicOutcome};
-pub use api::{Api, Rights, Touch, Versions};
+pub use api::{AccessMode, Api, Touch, Versions};
 pub use cluster::{Allowed, ClusterView, Operation, RegisteredBroker};
 pub use connection::{Connection, Decoded, Decoder, Options, Response};
 pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::node::kafka_access::KafkaAccess;
 use tanist_failover::policy::Mode;
-use tanist_kafka_client::wire::{Allowed, Connection, Operation, Rights, WireError};
+use tanist_kafka_client::wire::{AccessMode, Allowed, Connection, Operation, WireError};
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -100,12 +100,12 @@ impl PermissionReply {
     }
 }
 
-/// Checks the permissions again and again, and publishes the current problem. `needed` are the
-/// rights that this node can ever use.
+/// Checks the permissions again and again, and publishes the current problem. `needed` is the
+/// widest access mode that this node can ever use.
 pub(crate) async fn check_permissions(
     mut kafka: KafkaAccess,
     mut mode: watch::Receiver<Mode>,
-    needed: Rights,
+    needed: AccessMode,
     sender: watch::Sender<PermissionProblem>,
 ) {
     kafka.connect.connect_within = PERMISSION_QUERY_TIMEOUT;
@@ -123,8 +123,8 @@ pub(crate) async fn check_permissions(
         if responded || !known {
             let problem = match needed {
                 // The probes report what they may not read.
-                Rights::ReadOnly => PermissionProblem::default(),
-                Rights::ReadWrite => PermissionProblem {
+                AccessMode::ReadOnly => PermissionProblem::default(),
+                AccessMode::ReadWrite => PermissionProblem {
                     text: reply.problem(current_mode),
                     lacks_rights: reply.lacks_rights(),
                 },

@@ -10,8 +10,8 @@ use crate::cluster::Cluster;
 use crate::wait::Wait;
 use crate::{BrokerId, LabError, LabRequests, Listener, secrets};
 use tanist_kafka_client::wire::{
-    Configured, Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome,
-    PartitionView, Reassigning, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
+    AccessMode, Configured, Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome,
+    PartitionView, Reassigning, ReplicationFactorChange, ResponseError, TopicFilter,
     TopicPartition, TopicView, WireError,
 };
 use tanist_model::basics::ids::BrokerEpoch;
@@ -543,12 +543,12 @@ fn check_outcomes(
     }
 }
 
-/// Connects to a node of the lab's own cluster, with the right to change Kafka.
+/// Connects to a node of the lab's own cluster, in the access mode `ReadWrite`.
 pub(crate) async fn connect(address: SocketAddr) -> Result<Connection, WireError> {
     let options = Options {
         connect_within: VIEW_TIMEOUT,
         client_id: "tanist-lab".into(),
-        ..Options::new(Rights::ReadWrite)
+        ..Options::new(AccessMode::ReadWrite)
     };
     Connection::open(
         &Endpoint::new(address.ip().to_string(), address.port()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tanist_controller::event::NodeRole;
 use tanist_kafka_client::wire::{
-    Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
+    AccessMode, Configured, Connection, Endpoint, Options, TopicPartition, TopicView,
 };
 use tanist_kafka_client::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist_kafka_operations::ApplyError;
@@ -66,7 +66,7 @@ impl ActuatorTestbed {
 
         let probe = KafkaProbe::start(KafkaOptions {
             role,
-            ..KafkaOptions::new(bootstrap, Options::new(Rights::ReadWrite))
+            ..KafkaOptions::new(bootstrap, Options::new(AccessMode::ReadWrite))
         });
         probe.client.find_brokers().await.unwrap();
         Self {
@@ -170,7 +170,7 @@ impl ActuatorTestbed {
             .broker_address(BrokerId(id), Listener::Clients)
             .unwrap();
         let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-        Connection::open(&endpoint, &Options::new(Rights::ReadWrite))
+        Connection::open(&endpoint, &Options::new(AccessMode::ReadWrite))
             .await
             .unwrap()
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tanist_kafka_client::wire::{
-    Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange,
-    ResponseError, Rights, TopicPartition,
+    AccessMode, Configured, Connection, ElectionKind, Endpoint, Options, Order,
+    ReplicationFactorChange, ResponseError, TopicPartition,
 };
 use tanist_kafka_client::{KafkaOptions, KafkaProbe};
 use tanist_kafka_operations::{Network, Peer, Purpose, Reply, Request};
@@ -75,7 +75,7 @@ impl Watch {
             .cluster
             .direct_broker_address(BrokerId(1), Listener::Clients)
             .unwrap();
-        Connection::open(&endpoint(address), &Options::new(Rights::ReadWrite))
+        Connection::open(&endpoint(address), &Options::new(AccessMode::ReadWrite))
             .await
             .unwrap()
     }
@@ -158,7 +158,7 @@ async fn probe_reports_healthy_cluster_and_faults() {
             .into_iter()
             .map(endpoint)
             .collect(),
-        Options::new(Rights::ReadOnly),
+        Options::new(AccessMode::ReadOnly),
     );
 
     options.cluster = Some(ClusterId(cluster.cluster_id().to_owned()));

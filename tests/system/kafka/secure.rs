@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tanist_kafka_client::wire::{
-    Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
-    TlsOptions, TopicFilter, WireError,
+    AccessMode, Connection, Endpoint, HostNameCheck, Options, SaslOptions, Security,
+    SecurityOptions, TlsOptions, TopicFilter, WireError,
 };
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{
@@ -210,7 +210,7 @@ async fn connect(
     let options = Options {
         security,
         connect_within,
-        ..Options::new(Rights::ReadOnly)
+        ..Options::new(AccessMode::ReadOnly)
     };
     let connection = Connection::open(peer, &options).await?;
 

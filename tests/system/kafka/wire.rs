@@ -13,8 +13,8 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use strum::IntoEnumIterator as _;
 use tanist_kafka_client::wire::{
-    Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation, Options, Order,
-    PartitionView, ReplicaSide, ReplicationFactorChange, Response, ResponseError, Rights,
+    AccessMode, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation,
+    Options, Order, PartitionView, ReplicaSide, ReplicationFactorChange, Response, ResponseError,
     TopicFilter, TopicPartition, TopicView, WireError,
 };
 use tanist_lab::requests::{FetchFrom, METADATA_TOPIC_ID};
@@ -30,11 +30,11 @@ const WITHIN: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(20);
 const TOPIC: &str = "wire-check";
 
-async fn connect(address: SocketAddr, rights: Rights) -> Connection {
+async fn connect(address: SocketAddr, access_mode: AccessMode) -> Connection {
     let endpoint = Endpoint::new(address.ip().to_string(), address.port());
     let options = Options {
         connect_within: WITHIN,
-        ..Options::new(rights)
+        ..Options::new(access_mode)
     };
     Connection::open(&endpoint, &options).await.unwrap()
 }
@@ -56,13 +56,13 @@ impl KafkaConnections {
                 .unwrap();
             kafka
                 .brokers
-                .push(connect(address, Rights::ReadWrite).await);
+                .push(connect(address, AccessMode::ReadWrite).await);
         }
 
         for address in cluster.controller_addresses() {
             kafka
                 .controllers
-                .push(connect(address, Rights::ReadWrite).await);
+                .push(connect(address, AccessMode::ReadWrite).await);
         }
 
         kafka

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tanist_kafka_client::wire::{
-    Configured, Connection, Endpoint, Options, Rights, TopicPartition,
+    AccessMode, Configured, Connection, Endpoint, Options, TopicPartition,
 };
 use tanist_lab::{Acks, BrokerId, LabRequests, Listener, TopicPlan};
 use tanist_model::answer::change::ChangeView;
@@ -34,7 +34,7 @@ async fn connect(testbed: &AutoTestbed, broker: BrokerId) -> Connection {
         .broker_address(broker, Listener::Clients)
         .unwrap();
     let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-    Connection::open(&endpoint, &Options::new(Rights::ReadWrite))
+    Connection::open(&endpoint, &Options::new(AccessMode::ReadWrite))
         .await
         .unwrap()
 }

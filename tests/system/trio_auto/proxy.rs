@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_kafka_client::wire::{Configured, Connection, Endpoint, Options, Rights};
+use tanist_kafka_client::wire::{AccessMode, Configured, Connection, Endpoint, Options};
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, ClusterOptions, Fault, HaproxyOptions, Listener};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -102,7 +102,7 @@ pub(crate) async fn connection_limit_moves_nothing(testbed: &AutoTestbed) {
         .direct_broker_address(VICTIM, Listener::Clients)
         .unwrap();
     let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-    let options = Options::new(Rights::ReadWrite);
+    let options = Options::new(AccessMode::ReadWrite);
     let admin = Connection::open(&endpoint, &options).await.unwrap();
     limit_connections(&admin, Some("1")).await;
     until("the limit to apply", async || {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::json;
-use tanist_kafka_client::wire::{Configured, Connection, Endpoint, Options, Rights};
+use tanist_kafka_client::wire::{AccessMode, Configured, Connection, Endpoint, Options};
 use tanist_lab::Listener;
 use tanist_lab::trio::{CommandOutput, NODE_IDS};
 use tanist_platform::clock;
@@ -87,7 +87,7 @@ impl Shown {
             .broker_address(VICTIM, Listener::Clients)
             .unwrap();
         let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-        let broker = Connection::open(&endpoint, &Options::new(Rights::ReadOnly))
+        let broker = Connection::open(&endpoint, &Options::new(AccessMode::ReadOnly))
             .await
             .unwrap();
         let owner = Configured::Topic(topic.to_owned());

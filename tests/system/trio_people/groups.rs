@@ -20,7 +20,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use tanist_kafka_client::wire::{
-    Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name,
+    AccessMode, Connection, Endpoint, LogPoint, Options, TopicPartition, topic_name,
 };
 use tanist_lab::trio::Trio;
 use tanist_lab::{
@@ -662,7 +662,7 @@ async fn commit_for_many_groups(broker: SocketAddr) {
 /// times.
 async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
     let peer = Endpoint::new(broker.ip().to_string(), broker.port());
-    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly))
+    let connection = Connection::open(&peer, &Options::new(AccessMode::ReadOnly))
         .await
         .unwrap();
     let mut busy = Duration::ZERO;

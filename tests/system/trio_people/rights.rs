@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use serde_json::json;
-use tanist_kafka_client::wire::{Connection, Endpoint, Operation, Options, Rights};
+use tanist_kafka_client::wire::{AccessMode, Connection, Endpoint, Operation, Options};
 use tanist_lab::trio::Trio;
 use tanist_lab::{
     Authorization, BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId, TopicPlan,
@@ -40,7 +40,7 @@ async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8
 /// Returns the operations that this broker allows to node 1.
 async fn allowed(broker: SocketAddr) -> Vec<Operation> {
     let peer = Endpoint::new(broker.ip().to_string(), broker.port());
-    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly))
+    let connection = Connection::open(&peer, &Options::new(AccessMode::ReadOnly))
         .await
         .unwrap();
     let allowed = connection.allowed(PATIENCE).await.unwrap().body;

@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use tokio::sync::watch;
 
 use crate::wire::fake_broker::{FakeBroker, Peer, all_versions};
-use crate::wire::{Api, Endpoint, Options, Rights};
+use crate::wire::{AccessMode, Api, Endpoint, Options};
 use crate::{KafkaOptions, KafkaProbe};
 use tanist_model::basics::ids::{BrokerId, ClusterId};
 use tanist_model::basics::time::Timestamp;
@@ -77,7 +77,10 @@ impl Fakes {
 
     fn probe(&self) -> Watch {
         let bootstrap = self.addresses.lock().unwrap().clone();
-        Watch::start(KafkaOptions::new(bootstrap, Options::new(Rights::ReadOnly)))
+        Watch::start(KafkaOptions::new(
+            bootstrap,
+            Options::new(AccessMode::ReadOnly),
+        ))
     }
 
     fn set(&self, broker: usize, mode: Mode) {
@@ -441,7 +444,7 @@ async fn throttled_ping_is_reported_with_its_throttle_time() {
 async fn metadata_of_another_cluster_is_ignored() {
     let fakes = Fakes::start(1).await;
     let bootstrap = fakes.addresses.lock().unwrap().clone();
-    let mut options = KafkaOptions::new(bootstrap, Options::new(Rights::ReadOnly));
+    let mut options = KafkaOptions::new(bootstrap, Options::new(AccessMode::ReadOnly));
     options.cluster = Some(ClusterId("another".to_owned()));
     let mut watch = Watch::start(options);
     for _ in 0..2 {
@@ -464,7 +467,7 @@ async fn requested_probe_is_sent_at_once() {
     let fakes = Fakes::start(1).await;
     let mut options = KafkaOptions::new(
         fakes.addresses.lock().unwrap().clone(),
-        Options::new(Rights::ReadOnly),
+        Options::new(AccessMode::ReadOnly),
     );
     options.intervals.quorum = PATIENCE;
     options.intervals.ping = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::probe::describe_cluster;
 use crate::wire::fake_broker::{FakeBroker, Peer, ReceivedRequest};
-use crate::wire::{Api, Endpoint, Options, Rights};
+use crate::wire::{AccessMode, Api, Endpoint, Options};
 use crate::{KafkaOptions, TcpNetwork};
 use tanist_kafka_operations::timing::PollIntervals;
 use tanist_kafka_operations::{ApplyError, Client, ReadSizes, StepSender};
@@ -119,7 +119,7 @@ async fn apply_with_role_change(
         role,
         ..KafkaOptions::new(
             vec![broker.endpoint.clone()],
-            Options::new(Rights::ReadWrite),
+            Options::new(AccessMode::ReadWrite),
         )
     };
     let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());
@@ -236,7 +236,7 @@ async fn unregister<F: Future<Output = ()> + Send + 'static>(
         role: watch::channel(NodeRole::Leader(TERM)).1,
         ..KafkaOptions::new(
             vec![healthy.endpoint.clone()],
-            Options::new(Rights::ReadWrite),
+            Options::new(AccessMode::ReadWrite),
         )
     };
     let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());

@@ -49,7 +49,7 @@ pub enum Api {
     IncrementalAlterConfigs,
     UnregisterBroker,
     // Only the lab can encode the following requests. They are listed so that its connections check
-    // rights and versions too.
+    // the access mode and versions too.
     Produce,
     DeleteTopics,
     /// Sets the password of a user.
@@ -65,9 +65,9 @@ pub enum Touch {
     Changes,
 }
 
-/// What a connection may do. This cannot change while it is open.
+/// Whether a connection may change Kafka. This cannot change while it is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rights {
+pub enum AccessMode {
     /// Requests that change Kafka are refused before anything is sent.
     ReadOnly,
     ReadWrite,
@@ -151,9 +151,9 @@ impl Api {
     }
 }
 
-impl Rights {
-    /// Returns whether a connection with these rights may send the request.
-    pub fn permit(self, api: Api) -> bool {
+impl AccessMode {
+    /// Returns whether a connection in this access mode may send the request.
+    pub fn permits(self, api: Api) -> bool {
         self == Self::ReadWrite || api.touch() == Touch::Looks
     }
 }

@@ -17,7 +17,7 @@ use super::link::{Link, Outgoing, Ticket};
 use super::login::{Login, LoginEnd};
 use super::reader::Reader;
 use super::{
-    Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError, Rights,
+    AccessMode, Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError,
     Security, Sent, Touch, Traffic, WireError, is_denial, tls, transport, versions,
 };
 use tanist_model::kafka::login::LoginFailure;
@@ -31,7 +31,7 @@ const WAITING_MAX: usize = 64;
 #[derive(Debug, Clone)]
 pub struct Options {
     pub security: Security,
-    pub rights: Rights,
+    pub access_mode: AccessMode,
     /// Time limit for connecting, and again for logging in and for negotiating versions.
     pub connect_within: Duration,
     /// In bytes. A longer response closes the connection. The metadata of 10,000 partitions has
@@ -44,10 +44,10 @@ pub struct Options {
 
 impl Options {
     /// Returns options without TLS and SASL, with 1 s to connect and responses of up to 16 MiB.
-    pub fn new(rights: Rights) -> Self {
+    pub fn new(access_mode: AccessMode) -> Self {
         Self {
             security: Security::default(),
-            rights,
+            access_mode,
             connect_within: Duration::from_secs(1),
             frame_bytes_max: 16 << 20,
             client_id: Arc::from("tanist"),
@@ -114,7 +114,7 @@ pub type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
 #[derive(Debug)]
 pub struct Connection {
     peer: Endpoint,
-    rights: Rights,
+    access_mode: AccessMode,
     client_id: StrBytes,
     greeting: Response<Features>,
     next_correlation: AtomicI32,
@@ -194,7 +194,7 @@ impl Connection {
         let task = tokio::spawn(link.run());
         let mut connection = Self {
             peer: peer.clone(),
-            rights: options.rights,
+            access_mode: options.access_mode,
             client_id,
             greeting: Response {
                 body: Features::default(),
@@ -225,8 +225,8 @@ impl Connection {
     }
 
     /// Returns whether this connection may change Kafka. This is Tanist's own limit, not an ACL.
-    pub fn rights(&self) -> Rights {
-        self.rights
+    pub fn access_mode(&self) -> AccessMode {
+        self.access_mode
     }
 
     /// Returns what the node supports, as reported when the connection was opened.
@@ -342,7 +342,7 @@ impl Connection {
         within: Duration,
     ) -> Result<Response<T>, WireError> {
         // Every request passes here, so a read-only connection cannot change Kafka.
-        if !self.rights.permit(api) {
+        if !self.access_mode.permits(api) {
             return Err(WireError::ReadOnly {
                 peer: self.peer.clone(),
                 api,

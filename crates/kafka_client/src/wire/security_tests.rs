@@ -21,8 +21,8 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use super::fake_broker::{FakeBroker, Peer, all_versions};
 use super::{
-    Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security,
-    SecurityOptions, TlsOptions, WireError,
+    AccessMode, Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, SaslOptions,
+    Security, SecurityOptions, TlsOptions, WireError,
 };
 use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
 use tanist_platform::clock;
@@ -147,7 +147,7 @@ async fn open(peer: &Endpoint, security: &Security) -> Result<Connection, WireEr
     let options = Options {
         security: security.clone(),
         connect_within: PATIENCE,
-        ..Options::new(Rights::ReadOnly)
+        ..Options::new(AccessMode::ReadOnly)
     };
     Connection::open(peer, &options).await
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::fake_broker::{FakeBroker, Peer, all_versions, frame};
 use super::samples::samples;
 use super::{
-    Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent,
+    AccessMode, Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Sent,
     TopicFilter, TopicPartition, WireError,
 };
 use kafka_protocol::messages::{
@@ -26,7 +26,7 @@ const LONG: Duration = Duration::from_secs(10);
 const NO_DIRS: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 1, 0];
 
 async fn open(broker: &FakeBroker) -> Connection {
-    Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly))
+    Connection::open(&broker.endpoint, &Options::new(AccessMode::ReadOnly))
         .await
         .unwrap()
 }
@@ -217,7 +217,7 @@ async fn request_behind_a_blocked_one_is_not_sent() {
         drop(peer);
     })
     .await;
-    let options = Options::new(Rights::ReadWrite);
+    let options = Options::new(AccessMode::ReadWrite);
     let connection = Connection::open(&broker.endpoint, &options).await.unwrap();
     let large = vec!["g".repeat(1 << 10); 12 << 10];
     let first = connection.commits(&large, SHORT).await.unwrap_err();
@@ -254,7 +254,7 @@ async fn closed_port_is_reported_as_refused() {
     };
 
     tokio::time::timeout(LONG, closed).await.unwrap();
-    let error = Connection::open(&endpoint, &Options::new(Rights::ReadOnly))
+    let error = Connection::open(&endpoint, &Options::new(AccessMode::ReadOnly))
         .await
         .unwrap_err();
     assert_eq!(
@@ -271,7 +271,7 @@ async fn closed_port_is_reported_as_refused() {
 #[tokio::test]
 async fn unknown_host_name_is_unreachable() {
     let nowhere = Endpoint::new("broker.invalid", 9092);
-    let error = Connection::open(&nowhere, &Options::new(Rights::ReadOnly))
+    let error = Connection::open(&nowhere, &Options::new(AccessMode::ReadOnly))
         .await
         .unwrap_err();
     assert!(matches!(error, WireError::Unreachable { .. }), "{error}");
@@ -283,7 +283,7 @@ async fn connection_closed_before_first_response_is_reported_as_limit() {
         peer.request().await;
     })
     .await;
-    let error = Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly))
+    let error = Connection::open(&broker.endpoint, &Options::new(AccessMode::ReadOnly))
         .await
         .unwrap_err();
     assert!(matches!(error, WireError::ClosedEarly { .. }), "{error}");
@@ -294,7 +294,7 @@ async fn opening_times_out_if_the_broker_hangs() {
     let broker = FakeBroker::start(|peer| peer.hang()).await;
     let options = Options {
         connect_within: SHORT,
-        ..Options::new(Rights::ReadOnly)
+        ..Options::new(AccessMode::ReadOnly)
     };
     let error = Connection::open(&broker.endpoint, &options)
         .await
@@ -594,7 +594,7 @@ async fn transactions_of_a_denied_partition_stay_unknown() {
 async fn unclean_election_covers_only_named_partitions() {
     let (broker, mut requests) =
         responding_with_sample::<ElectLeadersRequest>(Api::ElectLeaders).await;
-    let connection = Connection::open(&broker.endpoint, &Options::new(Rights::ReadWrite))
+    let connection = Connection::open(&broker.endpoint, &Options::new(AccessMode::ReadWrite))
         .await
         .unwrap();
     let unclean = super::ElectionKind::Unclean;

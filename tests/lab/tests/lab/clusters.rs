@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::time::Duration;
 
-use tanist_kafka_client::wire::{Connection, Endpoint, Options, Rights, TopicView};
+use tanist_kafka_client::wire::{AccessMode, Connection, Endpoint, Options, TopicView};
 use tanist_lab::client::{LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read};
 use tanist_lab::{
     Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, Testbed, TopicPlan,
@@ -61,7 +61,7 @@ async fn fault_hits_one_listener_only(cluster: &Cluster) {
         async move {
             let options = Options {
                 connect_within: Duration::from_secs(2),
-                ..Options::new(Rights::ReadOnly)
+                ..Options::new(AccessMode::ReadOnly)
             };
             Connection::open(
                 &Endpoint::new(address.ip().to_string(), address.port()),

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use tanist_kafka_client::wire::{Connection, Endpoint, Options, Rights, TopicFilter, TopicView};
+use tanist_kafka_client::wire::{
+    AccessMode, Connection, Endpoint, Options, TopicFilter, TopicView,
+};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Cluster, Fault, Listener};
 use tanist_platform::clock;
@@ -28,7 +30,7 @@ async fn open(cluster: &Cluster, broker: BrokerId) -> Connection {
     let address = cluster.broker_address(broker, Listener::Clients).unwrap();
     let options = Options {
         connect_within: SOON,
-        ..Options::new(Rights::ReadOnly)
+        ..Options::new(AccessMode::ReadOnly)
     };
     Connection::open(
         &Endpoint::new(address.ip().to_string(), address.port()),

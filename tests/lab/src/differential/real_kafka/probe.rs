@@ -14,8 +14,8 @@ use crate::differential::Action;
 use crate::differential::reading::{MetadataLag, ReadError, Reading, ReportedPartition};
 use crate::{Acks, LabRequests, Listener};
 use tanist_kafka_client::wire::{
-    Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError,
-    Rights, TopicFilter, TopicPartition, TopicView, WireError,
+    AccessMode, Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide,
+    ResponseError, TopicFilter, TopicPartition, TopicView, WireError,
 };
 use tanist_model::basics::ids::BrokerId;
 
@@ -292,7 +292,7 @@ async fn open(cluster: &Cluster, broker: BrokerId) -> Result<Connection, ReadErr
     let options = Options {
         connect_within: RESPONSE_TIMEOUT,
         client_id: "tanist-differential".into(),
-        ..Options::new(Rights::ReadWrite)
+        ..Options::new(AccessMode::ReadWrite)
     };
     let endpoint = Endpoint::new(address.ip().to_string(), address.port());
     Connection::open(&endpoint, &options)
