@@ -9,7 +9,7 @@
 #   spec:
 #     authentication: { type: tls }
 #
-# If the cluster has an authorizer, this prints the rights to add:
+# If the cluster has an authorizer, this prints the permissions to add:
 #   kubectl exec tanist-1 -- tanist doctor --acls --config /etc/tanist/tanist.toml
 kafka:
   bootstrapServers: my-cluster-kafka-bootstrap:9093

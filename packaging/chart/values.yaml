@@ -22,7 +22,7 @@ secrets: []
 env: []
 envFrom: []
 
-# The chart gives this account no rights.
+# The chart gives this account no permissions.
 serviceAccount:
   create: true
   name: ""           # the name of the release; without `create`, "default"

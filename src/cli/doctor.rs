@@ -37,7 +37,7 @@ use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_model::kafka::timeouts::{self, BrokerTimeout};
 use tanist_text::render;
 
-/// Prints the commands that grant the rights that these settings need, if they take no rights from
+/// Prints the commands that grant the permissions that these settings need, if they take none from
 /// anybody else.
 pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus> {
     let (connection, _) = connect(&KafkaAccess::from_settings(settings)).await?;
@@ -82,14 +82,14 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
 async fn resources_safe_to_extend(
     connection: &Connection,
 ) -> Result<BTreeSet<AclResource>, WireError> {
-    // If everybody may do everything, this user also has rights that Tanist does not need.
+    // If everybody may do everything, this user also has permissions that Tanist does not need.
     let cluster = connection.allowed(DOCTOR_TIMEOUT).await?.body;
     let topic = connection
         .allowed_on_topic(UNUSED_NAME, DOCTOR_TIMEOUT)
         .await?
         .body;
 
-    // Every broker checks the right first, even if it is not the group's coordinator.
+    // Every broker checks the permission first, even if it is not the group's coordinator.
     let group = connection
         .commits(&[UNUSED_NAME.to_owned()], DOCTOR_TIMEOUT)
         .await?
@@ -119,8 +119,8 @@ async fn resources_safe_to_extend(
     Ok(AclResource::safe_to_extend(&restricted, with_acls))
 }
 
-/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, a broker cannot
-/// be used, the cluster allows no failovers, or the language model is not good enough.
+/// Exit status 0: Tanist can do what its settings ask for. 1: a permission is missing, a broker
+/// cannot be used, the cluster allows no failovers, or the language model is not good enough.
 pub(super) async fn run(
     settings: &Settings,
     mode_source: ModeSource,
@@ -311,7 +311,7 @@ async fn other_broker(
 }
 
 /// Looks for replicas of topics that this user may not describe. A broker that does not list its
-/// log directories adds none; the check of that ability reports a missing right.
+/// log directories adds none; the check of that ability reports a missing permission.
 async fn hidden_partitions(
     connections: &BTreeMap<BrokerId, Connection>,
 ) -> Option<HiddenPartitions> {

@@ -13,8 +13,8 @@ use super::input_file::is_standard_stream;
 
 /// Reads `--token-file`, or else `TANIST_TOKEN`. Returns `None` without both.
 ///
-/// An empty token is an error. Otherwise a script whose secret is missing would act with the rights
-/// of its Unix user.
+/// An empty token is an error. Otherwise a script whose secret is missing would act with the
+/// permissions of its Unix user.
 pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> {
     let text = match file {
         Some(file) if is_standard_stream(file) => first_line_of_input()?,

@@ -121,7 +121,7 @@ struct CommonArguments {
 enum CommandArguments {
     /// Open the web page for a Kafka cluster: read-only, and without any settings
     ///
-    /// It needs only the right Describe, and writes only into a temporary folder. Without
+    /// It needs only the Describe permission, and writes only into a temporary folder. Without
     /// --bootstrap-server, it reads the variables of kafka-ui, such as
     /// KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS.
     Watch(WatchClusterArguments),
@@ -171,8 +171,8 @@ enum CommandArguments {
     /// kafka'
     ///
     /// Tanist moves the leaders away first, and goes on only when all replicas are in sync. It
-    /// stops at the first surprise. The command runs here, with your rights. The nodes never see
-    /// it.
+    /// stops at the first surprise. The command runs here, with your permissions. The nodes never
+    /// see it.
     Restart(RestartArguments),
     /// Approve a plan or a change, so that it can run
     Approve {
@@ -204,7 +204,7 @@ enum CommandArguments {
     Doctor {
         #[command(flatten)]
         cluster: ClusterArguments,
-        /// Print the commands that grant the rights that Tanist needs
+        /// Print the commands that grant the permissions that Tanist needs
         #[arg(long)]
         acls: bool,
     },

@@ -82,13 +82,13 @@ pub(crate) async fn check(
         Err(error) => TopicAccess::all(&access_of(error)),
     };
     let changes = |ability| change_access(ability, connection, allowed.as_ref());
-    let describe = right_access(allowed.as_ref(), Operation::Describe);
-    let quorum = given_right(access(&connection.quorum(DOCTOR_TIMEOUT).await), &describe);
-    let reassignments = given_right(
+    let describe = permission_access(allowed.as_ref(), Operation::Describe);
+    let quorum = given_permission(access(&connection.quorum(DOCTOR_TIMEOUT).await), &describe);
+    let reassignments = given_permission(
         access(&connection.reassignments(DOCTOR_TIMEOUT).await),
         &describe,
     );
-    let log_dirs = given_right(
+    let log_dirs = given_permission(
         access(&connection.log_dirs(DOCTOR_TIMEOUT).await),
         &describe,
     );
@@ -163,8 +163,8 @@ pub(crate) async fn check(
         broker_timeouts: Vec::new(),
         access: access.into(),
         session_timeout,
-        unneeded_rights: allowed.map(Allowed::unneeded).unwrap_or_default(),
-        unneeded_topic_rights: topic_access.unneeded_rights,
+        unneeded_permissions: allowed.map(Allowed::unneeded).unwrap_or_default(),
+        unneeded_topic_permissions: topic_access.unneeded_permissions,
         settings,
     }
 }
@@ -396,7 +396,7 @@ struct TopicAccess {
     add_partitions: Access,
     change_settings: Access,
     compare_replicas: Access,
-    unneeded_rights: Vec<String>,
+    unneeded_permissions: Vec<String>,
 }
 
 impl TopicAccess {
@@ -414,20 +414,20 @@ impl TopicAccess {
             add_partitions,
             change_settings,
             compare_replicas,
-            unneeded_rights: Vec::new(),
+            unneeded_permissions: Vec::new(),
         }
     }
 }
 
 /// Tries to read the settings of one topic, the log end offset of a replica of this broker, and the
-/// rights on the topic.
+/// permissions on the topic.
 async fn check_topics(
     connection: &Connection,
     cluster: &ClusterView,
     metadata: &MetadataView,
 ) -> TopicAccess {
     let Some(topic) = metadata.topics.first() else {
-        // A user without rights sees an empty cluster, and so does everybody on a new one.
+        // A user without permissions sees an empty cluster, and so does everybody on a new one.
         let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
         return TopicAccess::all(&Access::NoResponse(empty));
     };
@@ -440,7 +440,7 @@ async fn check_topics(
         )
         .await;
     let settings = match &response {
-        Ok(response) if response.body.found.is_empty() => Access::MissingRight,
+        Ok(response) if response.body.found.is_empty() => Access::MissingPermission,
         response => access(response),
     };
 
@@ -471,19 +471,19 @@ async fn check_topics(
 
     let [add_partitions, change_settings, compare_replicas] =
         [Operation::Alter, Operation::AlterConfigs, Operation::Read]
-            .map(|operation| right_access(allowed.as_ref(), operation));
-    let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
+            .map(|operation| permission_access(allowed.as_ref(), operation));
+    let unneeded_permissions = allowed.map(Allowed::unneeded).unwrap_or_default();
     TopicAccess {
         settings,
         log_end_offsets,
         add_partitions,
         change_settings,
         compare_replicas,
-        unneeded_rights,
+        unneeded_permissions,
     }
 }
 
-/// Returns whether the cluster offers the requests of a change, and the user has the right for
+/// Returns whether the cluster offers the requests of a change, and the user has the permission for
 /// them. Never tries.
 fn change_access(
     ability: Ability,
@@ -506,11 +506,11 @@ fn change_access(
     {
         return Access::NotOffered;
     }
-    right_access(allowed, operation)
+    permission_access(allowed, operation)
 }
 
-/// Finds out whether a user with the right to move leadership can do so. The guard holds every plan
-/// back while `DescribeQuorum` fails, and an election begins with a reassignment.
+/// Finds out whether a user with the permission to move leadership can do so. The guard holds every
+/// plan back while `DescribeQuorum` fails, and an election begins with a reassignment.
 async fn check_moves(kafka: &KafkaAccess, quorum: &Access, access_mode: AccessMode) -> Access {
     match quorum {
         Access::Allowed if access_mode == AccessMode::ReadWrite => {
@@ -523,7 +523,7 @@ async fn check_moves(kafka: &KafkaAccess, quorum: &Access, access_mode: AccessMo
             Access::NoResponse("only `tanist doctor` tries this in mode observe".to_owned())
         }
         Access::NoResponse(_) => quorum.clone(),
-        Access::MissingRight | Access::NotOffered | Access::Refused(_) => {
+        Access::MissingPermission | Access::NotOffered | Access::Refused(_) => {
             Access::Refused("it hides its controllers by refusing DescribeQuorum".to_owned())
         }
     }
@@ -537,14 +537,14 @@ enum HarmlessChange {
     Election,
 }
 
-/// Finds out whether Kafka accepts a request from a user who has the right for it.
+/// Finds out whether Kafka accepts a request from a user who has the permission for it.
 async fn try_change(kafka: &KafkaAccess, change: HarmlessChange) -> Access {
     let kafka = kafka.clone().with_access_mode(AccessMode::ReadWrite);
     let mut access = Access::NoResponse("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
         access = match send_change(endpoint, &kafka, change).await {
             Ok(access) => access,
-            Err(error) => given_right(access_of(&error), &Access::Allowed),
+            Err(error) => given_permission(access_of(&error), &Access::Allowed),
         };
         if !matches!(access, Access::NoResponse(_)) {
             break;
@@ -600,19 +600,19 @@ fn unknown_partition_access(outcomes: &[PartitionOutcome], count: usize) -> Acce
     }
 }
 
-fn right_access(allowed: Result<&Allowed, &WireError>, operation: Operation) -> Access {
+fn permission_access(allowed: Result<&Allowed, &WireError>, operation: Operation) -> Access {
     match allowed {
         Ok(allowed) if allowed.may(operation) => Access::Allowed,
-        Ok(_) => Access::MissingRight,
+        Ok(_) => Access::MissingPermission,
         Err(error) => access_of(error),
     }
 }
 
-/// Corrects a denial if Kafka says that the user has the right. The service then denies the request
-/// for its own reasons, and no ACL would help.
-fn given_right(access: Access, right: &Access) -> Access {
-    if access == Access::MissingRight && *right == Access::Allowed {
-        Access::Refused("it denies the request although this user has the right".to_owned())
+/// Corrects a denial if Kafka says that the user has the permission. The service then denies the
+/// request for its own reasons, and no ACL would help.
+fn given_permission(access: Access, permission: &Access) -> Access {
+    if access == Access::MissingPermission && *permission == Access::Allowed {
+        Access::Refused("it denies the request although this user has the permission".to_owned())
     } else {
         access
     }
@@ -626,7 +626,7 @@ fn access<T>(response: &Result<T, WireError>) -> Access {
 
 fn access_of(error: &WireError) -> Access {
     match error {
-        WireError::Denied { .. } => Access::MissingRight,
+        WireError::Denied { .. } => Access::MissingPermission,
         WireError::Unsupported { .. } => Access::NotOffered,
         WireError::Refused { code, message, .. } if !code.is_retriable() => {
             Access::Refused(message.clone().unwrap_or_else(|| code.to_string()))

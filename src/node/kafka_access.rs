@@ -130,7 +130,7 @@ impl KafkaAccess {
     }
 }
 
-/// Reports every change of the problems with logins and rights, for the alerts.
+/// Reports every change of the problems with logins and permissions, for the alerts.
 pub(super) async fn watch_logins(
     kafka: KafkaAccess,
     permissions: watch::Receiver<PermissionProblem>,
@@ -152,7 +152,7 @@ pub(super) async fn watch_logins(
             current = kafka.login_problems();
         }
 
-        current.lacks_rights = permissions.borrow().lacks_rights;
+        current.lacks_permissions = permissions.borrow().lacks_permissions;
         current.wrong_address.clone_from(&wrong_address.borrow());
         current.failures.truncate(REPORTED_PROBLEMS_MAX);
         current
@@ -225,7 +225,7 @@ fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOp
     }
 }
 
-/// Returns the name that Kafka's rights use for this node, with Kafka's default rules.
+/// Returns the name that Kafka's ACLs use for this node, with Kafka's default rules.
 pub(crate) fn principal(settings: &ListenerSecurity) -> String {
     let subject = || {
         let pem = std::fs::read(settings.tls_cert.as_ref()?).ok()?;

@@ -39,7 +39,7 @@ pub struct Visitor {
     refusals: RefusalCounter,
 }
 
-/// Visitors are equal if they have the same name and rights, however they have logged in.
+/// Visitors are equal if they have the same name and permissions, however they have logged in.
 impl PartialEq for Visitor {
     fn eq(&self, other: &Self) -> bool {
         self.person == other.person && self.role == other.role

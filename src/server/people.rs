@@ -59,7 +59,8 @@ impl People {
                 let ChangedSetting {
                     value, by, wall_ms, ..
                 } = setting;
-                // A role of a newer release must not bring back the rights from the settings file.
+                // A role of a newer release must not bring back the permissions from the settings
+                // file.
                 let role = value.parse().unwrap_or(UserRole::Excluded);
                 (
                     role,
@@ -170,7 +171,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn role_of_a_newer_release_gives_no_rights() {
+    fn role_of_a_newer_release_gives_no_permissions() {
         let (change, people) = one_person("olga", UserRole::Admin, "token");
         let olga = Person("olga".to_owned());
         change.send_replace([changed(&PersonSetting::Role(olga.clone()), "auditor")].into());

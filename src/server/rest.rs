@@ -155,8 +155,8 @@ async fn send(
     respond(&server.site.seen_by(visitor).ask_once(request, key).await)
 }
 
-/// A web site cannot send JSON without asking the browser first. So it cannot use the rights of its
-/// visitors.
+/// A web site cannot send JSON without asking the browser first. So it cannot use the permissions
+/// of its visitors.
 pub(super) fn refuse_unless_json(headers: &HeaderMap) -> Option<Response> {
     let is_json = headers
         .get(CONTENT_TYPE)

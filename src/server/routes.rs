@@ -28,7 +28,7 @@ pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
 const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// How often Tanist checks who may still read a response without an end.
-const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const PERMISSIONS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the routes of a node. `answer` is for the command line, which must not get the answers
 /// that pages share.
@@ -126,7 +126,7 @@ async fn identify(
     }
 }
 
-/// Ends a response without an end, such as new audit records, when the visitor's rights have
+/// Ends a response without an end, such as new audit records, when the visitor's permissions have
 /// changed.
 fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
     if body.size_hint().exact().is_some() {
@@ -134,7 +134,7 @@ fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> 
     }
     let changed = async move {
         while is_allowed() {
-            tokio::time::sleep(RIGHTS_CHECK_INTERVAL).await;
+            tokio::time::sleep(PERMISSIONS_CHECK_INTERVAL).await;
         }
     };
     Body::from_stream(body.into_data_stream().take_until(Box::pin(changed)))

@@ -32,7 +32,7 @@ const MISSING_METADATA_AFTER: Duration = Duration::from_secs(5);
 /// After this time without a report, the audit log of a node is unknown. That is eight reports.
 const AUDIT_REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// How long a refused change counts. An operator may have granted the right since.
+/// How long a refused change counts. An operator may have granted the permission since.
 const DENIED_FOR: Duration = Duration::from_mins(10);
 
 /// A faulted node still reports while it stops. A later report shows that it was repaired.
@@ -78,7 +78,7 @@ pub(super) struct Observations {
     pub(super) groups: GroupSummary,
     pub(super) node_records: NodeRecords,
     pub(super) unreviewed: UnreviewedPlans,
-    /// When Kafka last refused a change because of a missing right.
+    /// When Kafka last refused a change because of a missing permission.
     denied_at: Option<Timestamp>,
     report_due_at: Timestamp,
     missing_metadata_logged: bool,
@@ -230,7 +230,7 @@ impl Observations {
     }
 
     fn changes_denied(&self, now: Timestamp) -> ChangesDenied {
-        let is_denied = self.login_problems.lacks_rights
+        let is_denied = self.login_problems.lacks_permissions
             || self.denied_at.is_some_and(|at| now.since(at) < DENIED_FOR);
         if is_denied {
             ChangesDenied::Yes

@@ -391,7 +391,7 @@ fn combine_results(
     }
 }
 
-/// Replaces the error for a missing right, because failovers do not need this right.
+/// Replaces the error for a missing permission, because failovers do not need this permission.
 fn change_error(error: ApplyError) -> ApplyError {
     match error {
         ApplyError::Refused(reason, message) => {

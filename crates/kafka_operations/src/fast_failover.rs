@@ -278,7 +278,7 @@ fn read_removals(
                 }
             }
         }
-        // The failover needs the same right.
+        // The failover needs the same permission.
         Err(CallError {
             cause: Cause::Kafka(code),
             ..

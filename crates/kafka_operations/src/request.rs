@@ -39,10 +39,10 @@ pub enum Request {
     /// Reads where these leader epochs end in the broker's own logs, also if it does not lead.
     ///
     /// It is a `Fetch` beyond the end of each log, with the epoch as
-    /// `LastFetchedEpoch` (KIP-595), so it returns no records. It needs the right `Read`.
+    /// `LastFetchedEpoch` (KIP-595), so it returns no records. It needs the `Read` permission.
     FetchEpochEnds(BTreeMap<PartitionId, LeaderEpoch>),
     /// Reads the transactions that are open in the broker's own logs (`DescribeProducers`,
-    /// KIP-664). It needs the right `Read`.
+    /// KIP-664). It needs the `Read` permission.
     OpenTransactions(Vec<PartitionId>),
     LogDirs,
     /// Reads the throttles of the broker, and its settings that people can change.
@@ -52,7 +52,7 @@ pub enum Request {
     /// metadata, which may be outdated.
     Metadata(BTreeSet<TopicId>),
     /// Reads where earlier epochs end in logs that the broker leads (`OffsetForLeaderEpoch`). It
-    /// needs only the right `Describe`.
+    /// needs only the `Describe` permission.
     LeaderEpochEnds(BTreeMap<PartitionId, EpochQuery>),
     DescribeCluster,
     ListReassignments,

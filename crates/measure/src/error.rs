@@ -30,7 +30,7 @@ pub enum MeasureError {
     Unreadable { topic: String, reason: String },
     #[error(
         "{activity} do not work at the start ({reason}): check that the cluster is healthy, and \
-         that this user has the rights in docs/guides/measure.md"
+         that this user has the permissions in docs/guides/measure.md"
     )]
     NoProgress { activity: Activity, reason: String },
     #[error("cannot start a thread: raise this user's limit of processes")]

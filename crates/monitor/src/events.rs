@@ -70,7 +70,7 @@ impl LateReadings {
                 lacking.extend(&state.sources);
             }
             // If brokers show the topic again, they had only hidden it, because Tanist lacked the
-            // right to describe it.
+            // permission to describe it.
             let is_back = topics.contains_key(id) && state.sources.is_subset(lacking);
             !is_back && now.since(*at) < DELETED_KEPT_FOR
         });

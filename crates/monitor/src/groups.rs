@@ -1,9 +1,9 @@
 //! Follows the consumer groups from one reading to the next, and reports how far each one is behind
 //! and why.
 //!
-//! Lag in time needs no right to read records. Tanist remembers when the end of each log passed
-//! which offset. For the time before it began to watch, it asks Kafka which offsets belong to some
-//! points in time.
+//! Lag in time needs no permission to read records. Tanist remembers when the end of each log
+//! passed which offset. For the time before it began to watch, it asks Kafka which offsets belong
+//! to some points in time.
 //!
 //! All times here are wall-clock times, because Kafka's records have those. No decision depends on
 //! them.

@@ -103,7 +103,7 @@ fn hidden_topic_is_a_risk_until_the_metadata_shows_it() {
 
         1.  Tanist cannot see 2 partitions of payroll on b2 and b3, because its Kafka user lacks Describe on that
               topic. So it is not known what stops if one of these brokers fails.
-            Grant the right, and remove any ACL that denies it. This prints the command:
+            Grant the permission, and remove any ACL that denies it. This prints the command:
               tanist doctor --acls --config FILE
     "#]],
     );
@@ -326,7 +326,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
 
             This node cannot check
               the log directories of b3 (access denied): run `tanist doctor --acls --config FILE` to see how to give this
-                node's user the missing rights
+                node's user the missing permissions
         "#]],
     );
 }
@@ -443,7 +443,7 @@ fn disk_forecast_needs_the_retention() {
     let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
     expect![[r#"
         It is not known whether a disk fills up, because Tanist has not read how long Kafka keeps the topics. That
-          needs the right DescribeConfigs. The fullest disk, that of b1, is 17 % full.
+          needs the DescribeConfigs permission. The fullest disk, that of b1, is 17 % full.
 
         BROKER  DISK    FREE    WILL BE USED   FULL IN
         b1      500 GB  413 GB  not known yet  not known yet

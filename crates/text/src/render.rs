@@ -45,7 +45,7 @@ pub use failover::review::{exam_text, failure_text, no_review, review_lines};
 pub use formatting::{
     bytes_text as bytes, count_text, duration_text as duration, escape, time_text,
 };
-pub use kafka::acls::{acls, recovery_right_hint};
+pub use kafka::acls::{acls, recovery_permission_hint};
 pub use kafka::probe_errors::{hidden_by_kafka, probe_error_line};
 
 pub use answer::status::{node_list, node_role};

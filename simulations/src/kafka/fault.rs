@@ -97,10 +97,10 @@ pub enum FaultKind {
     /// Client listeners limit the bytes per second of each connection, in each direction. Only real
     /// clusters have this fault.
     ClientLimit(AffectedListeners, u64),
-    /// Clients have no rights: every request except `ApiVersions` is refused. Only simulated
+    /// Clients have no permissions: every request except `ApiVersions` is refused. Only simulated
     /// clusters have this fault.
     ClientDeny(AffectedListeners),
-    /// Clients lack the right `ALTER`: they can read, but not change anything. Only simulated
+    /// Clients lack the `ALTER` permission: they can read, but not change anything. Only simulated
     /// clusters have this fault.
     AlterDeny(AffectedListeners),
     /// Each response reports an exceeded quota and this throttle time. Only simulated clusters have

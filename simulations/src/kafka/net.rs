@@ -499,8 +499,8 @@ impl ClusterRequest {
         }
     }
 
-    /// Returns whether the request needs a right on the topic instead of one on the cluster.
-    pub(super) fn needs_topic_rights(&self) -> bool {
+    /// Returns whether the request needs a permission on the topic instead of one on the cluster.
+    pub(super) fn needs_topic_permissions(&self) -> bool {
         matches!(
             self,
             Self::Produce { .. }

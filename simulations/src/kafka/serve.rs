@@ -63,7 +63,7 @@ impl Kafka {
             .denied
             .is_some_and(|denied| denied.covers(&request))
         {
-            let code = if request.needs_topic_rights() {
+            let code = if request.needs_topic_permissions() {
                 ResponseError::TopicAuthorizationFailed
             } else {
                 ResponseError::ClusterAuthorizationFailed

@@ -160,7 +160,7 @@ async fn user_of_the_socket_is_identified_by_name() {
         }]
     );
 
-    // A wrong token does not fall back to the rights of the Unix user.
+    // A wrong token does not fall back to the permissions of the Unix user.
     let refused = send(
         &address,
         None,

@@ -28,7 +28,7 @@ use tanist_kafka_client::wire::fake_broker::{FakeBroker, ReceivedRequest, all_ve
 use tanist_text::render::Style;
 
 /// The bits of `Alter` and `Describe`.
-const RIGHTS: i32 = (1 << 7) | (1 << 8);
+const PERMISSIONS: i32 = (1 << 7) | (1 << 8);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Quirk {
@@ -152,7 +152,7 @@ fn cluster(addresses: &[Endpoint]) -> DescribeClusterResponse {
     });
     DescribeClusterResponse::default()
         .with_brokers(brokers.collect())
-        .with_cluster_authorized_operations(RIGHTS)
+        .with_cluster_authorized_operations(PERMISSIONS)
 }
 
 fn broker_settings(

@@ -110,7 +110,7 @@ pub enum Command {
     },
     /// Send a sample to each receiver of alerts.
     TestAlerts { config: PathBuf, level: AlertLevel },
-    /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
+    /// Check a Kafka cluster. With `acls`, print the permissions that Tanist needs there instead.
     Doctor { kafka: KafkaSource, acls: bool },
     /// Write the files of a new trio.
     SetUpTrio(SetupArguments),

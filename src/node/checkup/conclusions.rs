@@ -60,7 +60,7 @@ fn outlooks(checkup: &Checkup) -> Vec<Outlook> {
 /// Returns what would shorten outages. Leaves out what this cluster does not offer.
 fn improvements(checkup: &Checkup) -> BTreeSet<Improvement> {
     let missing = checkup
-        .missing_rights()
+        .missing_permissions()
         .filter(|ability| !ability.is_only_for_changes());
     let mut found: BTreeSet<Improvement> = missing.map(Improvement::Grant).collect();
     if !checkup.forbids_moves()
@@ -102,8 +102,8 @@ mod tests {
             broker_timeouts: Vec::new(),
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,
-            unneeded_rights: Vec::new(),
-            unneeded_topic_rights: Vec::new(),
+            unneeded_permissions: Vec::new(),
+            unneeded_topic_permissions: Vec::new(),
             settings: CheckupSettings {
                 isolate_after: None,
                 mode,
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(
             crash(&checkup(
                 Mode::Auto,
-                &[(Ability::MoveLeadership, Access::MissingRight)]
+                &[(Ability::MoveLeadership, Access::MissingPermission)]
             )),
             alone
         );
@@ -188,13 +188,14 @@ mod tests {
     }
 
     #[test]
-    fn failovers_need_three_rights() {
-        let lacks =
-            |ability| checkup(Mode::Auto, &[(ability, Access::MissingRight)]).lacks_rights();
+    fn failovers_need_three_permissions() {
+        let lacks = |ability| {
+            checkup(Mode::Auto, &[(ability, Access::MissingPermission)]).lacks_permissions()
+        };
         let needed: BTreeSet<_> = Ability::ALL
             .into_iter()
             .filter(|ability| lacks(*ability))
-            .map(Ability::right)
+            .map(Ability::permission)
             .collect();
         let expected = [
             ("Alter", "the cluster"),
@@ -206,17 +207,17 @@ mod tests {
     }
 
     #[test]
-    fn improvements_name_missing_rights_and_settings() {
+    fn improvements_name_missing_permissions_and_settings() {
         let nothing = improvements(&checkup(Mode::Auto, &[]));
         assert!(nothing.is_empty(), "{nothing:?}");
         let optional = improvements(&checkup(
             Mode::Auto,
-            &[(Ability::CreateTopics, Access::MissingRight)],
+            &[(Ability::CreateTopics, Access::MissingPermission)],
         ));
         assert!(optional.is_empty(), "{optional:?}");
         let found = improvements(&checkup(
             Mode::Observe,
-            &[(Ability::MoveLeadership, Access::MissingRight)],
+            &[(Ability::MoveLeadership, Access::MissingPermission)],
         ));
 
         let expected = [

@@ -14,7 +14,7 @@ use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::settings::mode::Mode;
 use tanist_text::render::{Style, checkup};
 
-/// Returns the text for a user who has all rights except some.
+/// Returns the text for a user who has all permissions except some.
 fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
     let mut access: BTreeMap<_, _> = Ability::ALL
         .into_iter()
@@ -39,8 +39,8 @@ fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
         broker_timeouts: Vec::new(),
         session_timeout: DEFAULT_SESSION_TIMEOUT,
         access,
-        unneeded_rights: vec!["IdempotentWrite".to_owned()],
-        unneeded_topic_rights: ["Write", "Delete"].map(str::to_owned).into(),
+        unneeded_permissions: vec!["IdempotentWrite".to_owned()],
+        unneeded_topic_permissions: ["Write", "Delete"].map(str::to_owned).into(),
         settings: CheckupSettings {
             isolate_after: None,
             mode,
@@ -67,7 +67,7 @@ fn lost_host_shows_no_gain_with_default_timeouts() {
 #[test]
 fn doctor_says_first_whether_tanist_is_ready() {
     let missing = [Ability::ReadTopicSettings, Ability::CreateTopics]
-        .map(|ability| (ability, Access::MissingRight));
+        .map(|ability| (ability, Access::MissingPermission));
     expect![[r#"
         Tanist is ready to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
@@ -99,7 +99,7 @@ fn doctor_says_first_whether_tanist_is_ready() {
 
         What would help
           Grant DescribeConfigs on all topics, so that Tanist can know min.insync.replicas of each topic.
-          `tanist doctor --acls` prints the commands that grant missing rights.
+          `tanist doctor --acls` prints the commands that grant missing permissions.
 
         If a whole host is lost
         A host that loses its power or network closes no connection. New leaders then do not help running applications
@@ -143,8 +143,8 @@ fn doctor_says_first_whether_tanist_is_ready() {
         limit the traffic of reassignments (tanist change)                 yes
         compare surviving replicas (tanist recover)                   yes
 
-        This user has rights that Tanist does not need (IdempotentWrite on the cluster; Write and Delete on topics).
-          If Kafka has an authorizer, create a user that has only the rights in `tanist doctor --acls`.
+        This user has permissions that Tanist does not need (IdempotentWrite on the cluster; Write and Delete on topics).
+          If Kafka has an authorizer, create a user that has only the permissions in `tanist doctor --acls`.
     "#]].assert_eq(&doctor_text(Mode::Auto, &missing));
 }
 
@@ -214,9 +214,9 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
 }
 
 #[test]
-fn doctor_says_what_happens_without_the_right_to_fail_over() {
+fn doctor_says_what_happens_without_permission_to_fail_over() {
     let missing = [Ability::MoveLeadership, Ability::RemoveFromIsr]
-        .map(|ability| (ability, Access::MissingRight));
+        .map(|ability| (ability, Access::MissingPermission));
     expect![[r#"
         Tanist leaves failovers to Kafka, because its user lacks Alter on the cluster (act.mode is "auto" on the
           running node).
@@ -250,7 +250,7 @@ fn doctor_says_what_happens_without_the_right_to_fail_over() {
 
         What would help
           Grant Alter on the cluster, so that Tanist can move leadership and take a failed broker out of the ISR.
-          `tanist doctor --acls` prints the commands that grant missing rights.
+          `tanist doctor --acls` prints the commands that grant missing permissions.
 
         If a whole host is lost
         A host that loses its power or network closes no connection. New leaders then do not help running applications

@@ -22,7 +22,7 @@ const PERMISSION_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct PermissionProblem {
     /// Full sentences for `tanist status`
     pub(crate) text: Option<String>,
-    pub(crate) lacks_rights: bool,
+    pub(crate) lacks_permissions: bool,
 }
 
 /// Asks one broker after the other whether it would accept this node's changes, until one responds.
@@ -64,13 +64,13 @@ impl PermissionReply {
                 "Cannot check this node's permissions in Kafka: grant its user DESCRIBE on the \
                  cluster (`tanist doctor --acls --config FILE` prints the command)."
             }
-            // The node needs no rights yet, but an operator should grant them before changing the
-            // mode.
-            _ if self.lacks_rights() && mode == Mode::Observe => {
+            // The node needs no permissions yet, but an operator should grant them before changing
+            // the mode.
+            _ if self.lacks_permissions() && mode == Mode::Observe => {
                 "Before you change act.mode from \"observe\", grant this node's user ALTER on \
                  the cluster. Otherwise Kafka refuses elections and changes of replicas."
             }
-            _ if self.lacks_rights() => {
+            _ if self.lacks_permissions() => {
                 "Kafka would refuse elections and changes of replicas from this node, because \
                  its user lacks ALTER on the cluster. Grant it (`tanist doctor --acls --config \
                  FILE` prints the command), or run `tanist change setting act.mode=observe`."
@@ -89,9 +89,9 @@ impl PermissionReply {
     }
 
     /// Returns whether Kafka would refuse changes from this node.
-    fn lacks_rights(&self) -> bool {
+    fn lacks_permissions(&self) -> bool {
         match self {
-            // Without DESCRIBE, the other rights are unknown.
+            // Without DESCRIBE, the other permissions are unknown.
             Self::Known(allowed) => {
                 allowed.may(Operation::Describe) && !allowed.may(Operation::Alter)
             }
@@ -126,7 +126,7 @@ pub(crate) async fn check_permissions(
                 AccessMode::ReadOnly => PermissionProblem::default(),
                 AccessMode::ReadWrite => PermissionProblem {
                     text: reply.problem(current_mode),
-                    lacks_rights: reply.lacks_rights(),
+                    lacks_permissions: reply.lacks_permissions(),
                 },
             };
             if *sender.borrow() != problem {
@@ -168,11 +168,11 @@ mod tests {
     fn alter_and_describe_are_enough() {
         let both = known(&[Operation::Describe, Operation::Alter]);
         assert_eq!(
-            (problem(Mode::Auto, &both), both.lacks_rights()),
+            (problem(Mode::Auto, &both), both.lacks_permissions()),
             (String::new(), false)
         );
         let without_alter = known(&[Operation::Describe]);
-        assert!(without_alter.lacks_rights());
+        assert!(without_alter.lacks_permissions());
         for (mode, words) in [
             (Mode::Auto, "setting act.mode=observe"),
             (Mode::Observe, "Before you change act.mode"),
@@ -188,13 +188,13 @@ mod tests {
     #[test]
     fn tanist_reports_if_it_cannot_read_its_permissions() {
         let no_response = || PermissionReply::NoResponse("refused".to_owned());
-        for (reply, part, lacks_rights) in [
+        for (reply, part, lacks_permissions) in [
             (known(&[]), "DESCRIBE", false),
             (no_response(), "not known yet", false),
         ] {
             let problem = problem(Mode::Auto, &reply);
             assert!(
-                problem.contains(part) && reply.lacks_rights() == lacks_rights,
+                problem.contains(part) && reply.lacks_permissions() == lacks_permissions,
                 "{problem}"
             );
         }

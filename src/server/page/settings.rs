@@ -63,7 +63,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         others(status, site),
         people::part(site).await,
         receivers(site),
-        rights(site).await,
+        permissions(site).await,
         history(status, site).await,
         files(site),
     ];
@@ -243,10 +243,10 @@ fn receivers(site: &Site) -> Markup {
 }
 
 /// What Kafka lets Tanist do, as `tanist doctor` says it.
-async fn rights(site: &Site) -> Markup {
+async fn permissions(site: &Site) -> Markup {
     let answer = site.ask(RequestBody::Checkup).await;
     html! {
-        section.part id="rights" { @if let OperatorResponse::Checkup(view) = answer {
+        section.part id="permissions" { @if let OperatorResponse::Checkup(view) = answer {
             h2 { "What can Tanist do on this cluster?" }
             p { (render::checkup_verdict(&view.checkup)) "." }
             details {

@@ -23,7 +23,7 @@ pub(super) fn hidden(site: &Site, status: &StatusView, partition_count: Option<u
             h2 { "What Tanist cannot see" }
             ul.points { @for line in &lines { li { (line) } } }
             p.soft {
-                "To print the commands that grant the rights: "
+                "To print the commands that grant the permissions: "
                 code { "tanist doctor --acls " (cluster) }
             }
         }

@@ -322,7 +322,7 @@ async fn endless_responses_end_when_the_token_is_revoked() {
     let response = node.oneshot(request).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
     let ended = tokio::spawn(to_bytes(response.into_body(), 1000));
-    tokio::time::sleep(RIGHTS_CHECK_INTERVAL / 2).await;
+    tokio::time::sleep(PERMISSIONS_CHECK_INTERVAL / 2).await;
     assert!(!ended.is_finished());
     change.send_replace(ChangedSettings::new());
     tokio::time::timeout(Duration::from_secs(10), ended)

@@ -149,10 +149,10 @@ fn missing_permissions_are_reported_and_nothing_changes() {
     ] {
         let before = fs::metadata(&file).expect("a file").permissions();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o000)).expect("changed");
-        let error = without_root_rights(|| {
+        let error = without_root_privileges(|| {
             run(open(&dir, expected))
                 .map(|(_, opened)| opened)
-                .expect_err("no right")
+                .expect_err("no permission")
         });
         assert!(matches!(error, OpenError::Denied { .. }), "{error}");
         assert!(
@@ -167,10 +167,10 @@ fn missing_permissions_are_reported_and_nothing_changes() {
 
     fs::set_permissions(parent.path(), fs::Permissions::from_mode(0o555)).expect("closed");
     let elsewhere = parent.path().join("elsewhere");
-    let error = without_root_rights(|| {
+    let error = without_root_privileges(|| {
         run(open(&elsewhere, ChainHead::GENESIS))
             .map(|(_, opened)| opened)
-            .expect_err("no right")
+            .expect_err("no permission")
     });
     assert!(
         error
@@ -180,7 +180,7 @@ fn missing_permissions_are_reported_and_nothing_changes() {
     );
 
     fs::set_permissions(parent.path(), fs::Permissions::from_mode(0o755)).expect("opened");
-    let (_store, opened) = run(open(&dir, expected)).expect("all rights again");
+    let (_store, opened) = run(open(&dir, expected)).expect("all permissions again");
     assert_eq!(
         (opened.condition, opened.head),
         (StoreCondition::Intact, expected)
@@ -189,7 +189,7 @@ fn missing_permissions_are_reported_and_nothing_changes() {
 
 /// Runs a task on a thread that does not have root's access to files. Threads that it starts
 /// inherit this.
-fn without_root_rights<T: Send>(task: impl FnOnce() -> T + Send) -> T {
+fn without_root_privileges<T: Send>(task: impl FnOnce() -> T + Send) -> T {
     let body = || {
         if Uid::effective().is_root() {
             setfsuid(Uid::from_raw(65_534));

@@ -8,7 +8,7 @@ use tanist_store::redb_log::RaftStore;
 use crate::raft_store::kills::{listen, start_writer};
 use crate::raft_store::writer::{holds, owner, persist, prepared};
 
-/// A file size limit has the same effect on redb as a full disk, and needs no special rights.
+/// A file size limit has the same effect on redb as a full disk, and needs no special privileges.
 #[test]
 fn full_disk_is_reported_and_loses_nothing() {
     let dir = prepared();

@@ -329,7 +329,7 @@ impl Cluster {
             .thread_name("lab-links")
             // Linux has a priority for each thread.
             .on_thread_start(|| {
-                // Without the right to raise their priority, the threads still work.
+                // Without the permission to raise their priority, the threads still work.
                 let _result = rustix::process::setpriority_process(None, HIGH_PRIORITY);
             })
             .enable_all()

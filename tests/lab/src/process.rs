@@ -21,7 +21,7 @@ use crate::LabError;
 use tanist_platform::clock;
 
 /// Priority (as in `nice`) of controllers, Tanist nodes and proxies. In production they do not
-/// share cores with the brokers and their clients. Without the right to set it, they run with
+/// share cores with the brokers and their clients. Without the permission to set it, they run with
 /// normal priority.
 pub(crate) const HIGH_PRIORITY: i32 = -10;
 

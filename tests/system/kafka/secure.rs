@@ -54,7 +54,7 @@ async fn start_secure_cluster(token_url: &str) -> Cluster {
         logins,
         token_url: Some(token_url.to_owned()),
         authorization: Authorization::Acls,
-        // The brokers, which have no login of their own, keep their rights.
+        // The brokers, which have no login of their own, keep their permissions.
         settings: [
             "connections.max.reauth.ms=5000",
             "super.users=User:ANONYMOUS",
@@ -772,7 +772,7 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
         await_resources(&["--topic audit- --resource-pattern-type prefixed"]).await
     );
 
-    // Now Tanist has no rights on the cluster.
+    // Now Tanist has no permissions on the cluster.
     create_foreign_acl(cluster, cluster_kind, "kafka-cluster", literal, alter).await;
     println!("{}", await_resources(&["--cluster"]).await);
     create_foreign_acl(cluster, topic, "*", literal, describe).await;
@@ -781,7 +781,7 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     await_resources(&["--cluster", "--topic '*'", "--group '*'"]).await;
 }
 
-/// A user with the rights that `tanist doctor --acls` prints, and without access to the
+/// A user with the permissions that `tanist doctor --acls` prints, and without access to the
 /// controllers, must be enough.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]

@@ -247,7 +247,7 @@ async fn check_recoveries(testbed: &AutoTestbed, unregistered: MissingReplica) {
     stated_loss_is_a_lower_limit(testbed).await;
     group_keeps_its_position(testbed).await;
     printed_commands_abort_the_open_transaction(testbed).await;
-    plan_needs_the_right_to_read(testbed).await;
+    plan_needs_the_permission_to_read(testbed).await;
     unregistered_broker_loses_its_replica(testbed, unregistered).await;
 
     await_refusal(testbed, &["recover", "--all", "--dry-run"], |why| {
@@ -397,7 +397,7 @@ async fn group_keeps_its_position(testbed: &AutoTestbed) {
     .await;
 }
 
-async fn plan_needs_the_right_to_read(testbed: &AutoTestbed) {
+async fn plan_needs_the_permission_to_read(testbed: &AutoTestbed) {
     await_refusal(
         testbed,
         &["recover", "--topic", SECRET, "--dry-run"],

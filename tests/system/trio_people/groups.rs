@@ -411,8 +411,8 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
 fn check_details(view: &GroupsView) {
     let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
     for name in HEALTHY {
-        // Without the right to read records, and without having seen the members, Tanist cannot
-        // know these.
+        // Without the permission to read records, and without having seen the members, Tanist
+        // cannot know these.
         let missing = match name {
             "ends-with-marker" => Some(MissingEvidence::MayBeTransactions),
             "has-old-offsets" => Some(MissingEvidence::MayHaveLeftTopic),

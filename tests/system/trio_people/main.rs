@@ -26,12 +26,12 @@ mod missing;
 mod mock;
 mod observe;
 mod pause;
+mod permissions;
 mod prometheus;
 #[path = "../../common/python.rs"]
 mod python;
 mod rejoin;
 mod review_first;
-mod rights;
 mod ruin;
 mod succession;
 mod test_trio;

@@ -321,8 +321,8 @@ fn watch_needs_only_describe_and_says_what_it_cannot_see() {
             .await
             .unwrap();
 
-        // The first ACL for a resource takes all other rights away. The broker itself is anonymous,
-        // too.
+        // The first ACL for a resource takes everybody else's permissions away. The broker itself
+        // is anonymous, too.
         let acls = vec![
             allow("User:ANONYMOUS", TOPIC, "*", DESCRIBE),
             allow("User:ANONYMOUS", CLUSTER, "kafka-cluster", DESCRIBE),

@@ -448,10 +448,10 @@ fn broken_certificate_files_raise_a_ticket() {
 }
 
 #[test]
-fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
+fn missing_permission_raises_a_ticket_before_a_change_fails() {
     let mut world = auto();
     world.event(Event::LoginProblems(LoginProblems {
-        lacks_rights: true,
+        lacks_permissions: true,
         ..LoginProblems::default()
     }));
     // Meanwhile, the leader tries to hand over to another node.

@@ -51,7 +51,7 @@ fn leader_without_controller_access_transfers_leadership() {
 }
 
 #[test]
-fn leader_without_the_right_to_change_kafka_transfers_leadership_at_once() {
+fn leader_without_permission_transfers_leadership_at_once() {
     let mut world = failing_over();
     world.respond(StepStatus::Refused(StepRefusal::Denied));
     world.commit();

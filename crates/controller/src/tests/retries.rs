@@ -159,7 +159,7 @@ fn refused_failback_is_retried() {
     assert_eq!(
         world.statuses().last(),
         Some(&OutcomeStatus::Done),
-        "once the right is given: {:?}",
+        "once the permission is given: {:?}",
         world.kinds()
     );
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());

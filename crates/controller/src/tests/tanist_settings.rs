@@ -15,7 +15,7 @@ use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::operator::request::RequestBody;
 
 fn set(name: &str, value: &str) -> ChangeCommand {
-    let reason = Some("the rights are granted".parse().unwrap());
+    let reason = Some("the permissions are granted".parse().unwrap());
     ChangeCommand::propose(ChangeRequest::TanistSetting {
         name: name.to_owned(),
         value: Some(value.to_owned()),

@@ -520,7 +520,7 @@ fn state_of_the_cluster_counts() {
         To see why these topics stop, and how to prevent it: tanist risks
 
         If b1 fails now, running applications wait about 1 s, but it is not known whether topics stop for good.
-        Tanist does not know min.insync.replicas of all topics, so more can stop. It needs the right DescribeConfigs, and up to 30 s for a new topic.
+        Tanist does not know min.insync.replicas of all topics, so more can stop. It needs the DescribeConfigs permission, and up to 30 s for a new topic.
         Tanist acts by itself, and writes of new clients work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
         If a host loses its power or network, clients wait longer: see `tanist whatif b1 --fault hang`.
         One more failure would then stop writes to 6 partitions of t1.

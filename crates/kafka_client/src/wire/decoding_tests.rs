@@ -154,7 +154,7 @@ fn permissions_are_decoded_from_kafkas_bits() {
 }
 
 #[test]
-fn read_is_not_among_the_unneeded_rights() {
+fn read_is_not_among_the_unneeded_permissions() {
     let read_and_write = cluster::Allowed(0b1_1000);
     assert!(read_and_write.may(Operation::Read));
     assert_eq!(read_and_write.unneeded(), ["Write"]);

@@ -1,7 +1,7 @@
 //! `Fetch` and `DescribeProducers`: the leader epochs and open transactions in a replica's log.
 //!
 //! Each broker responds for its own replica, even if the partition has no leader. Both requests
-//! need the right `Read` on the topic, but neither returns records.
+//! need the `Read` permission on the topic, but neither returns records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -47,7 +47,7 @@ pub type Members = Vec<(Member, Vec<TopicPartition>)>;
 pub type Commits = Vec<(TopicPartition, i64, Option<i32>)>;
 
 impl Connection {
-    /// Returns the groups that this broker coordinates. Without the right `Describe`
+    /// Returns the groups that this broker coordinates. Without the `Describe` permission
     /// on the cluster, Kafka lists only those that the user may describe.
     pub async fn groups(&self, within: Duration) -> Result<Response<Vec<ListedGroup>>, WireError> {
         self.call(

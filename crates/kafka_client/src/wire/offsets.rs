@@ -73,7 +73,7 @@ impl Connection {
     }
 
     /// Looks up one point in the log of each of these partitions, which this broker must lead.
-    /// Needs only the right `Describe`. Do not mix [`LogPoint::LastStable`] with other points.
+    /// Needs only the `Describe` permission. Do not mix [`LogPoint::LastStable`] with other points.
     /// Partitions with an error are missing in the response.
     pub async fn look_up(
         &self,

@@ -23,7 +23,8 @@ impl<N: Network> Client<N> {
     /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
     /// way to other requests, and pauses when a broker fails, which is just when the value is
     /// needed. This one does neither. It is repeated with each reading of the metadata until a
-    /// broker has responded. A refusal is a response too, so a missing right costs one request.
+    /// broker has responded. A refusal is a response too, so a missing permission costs one
+    /// request.
     pub(super) fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, metadata: &ClusterMetadata) {
         let new = self.known.take_new_topics(metadata);
         if new.is_empty() {

@@ -66,7 +66,8 @@ pub struct TopicSize {
     pub bytes: u64,
     /// From producers, at present.
     pub bytes_in_per_s: u64,
-    /// Whether Tanist has read the settings of the topic. That needs the right `DescribeConfigs`.
+    /// Whether Tanist has read the settings of the topic. That needs the `DescribeConfigs`
+    /// permission.
     pub has_known_settings: bool,
     /// How long Kafka keeps records. `None` means without limit, if the settings are known.
     #[serde(with = "OptionalMillis", rename = "retention_ms")]

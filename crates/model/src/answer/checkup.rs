@@ -50,9 +50,11 @@ pub struct Checkup {
     pub session_timeout: Duration,
     pub access: BTreeMap<Ability, Access>,
     /// Operations on the cluster that the user may perform although Tanist never does.
-    pub unneeded_rights: Vec<String>,
+    #[serde(rename = "unneeded_rights")]
+    pub unneeded_permissions: Vec<String>,
     /// The same for topics.
-    pub unneeded_topic_rights: Vec<String>,
+    #[serde(rename = "unneeded_topic_rights")]
+    pub unneeded_topic_permissions: Vec<String>,
     /// The settings that decide what Tanist does after a failure.
     pub settings: CheckupSettings,
 }
@@ -146,8 +148,9 @@ pub enum Ability {
 #[serde(rename_all = "snake_case")]
 pub enum Access {
     Allowed,
-    /// The user lacks the right that [`Ability::right`] names.
-    MissingRight,
+    /// The user lacks the permission that [`Ability::permission`] names.
+    #[serde(rename = "missing_right")]
+    MissingPermission,
     /// The cluster does not offer the request. This is common for managed services.
     NotOffered,
     /// The cluster offers the request but refuses it, for this reason.
@@ -196,7 +199,7 @@ impl Ability {
     ];
 
     /// Returns the operation and the resource of the ACL that it needs.
-    pub fn right(self) -> (&'static str, &'static str) {
+    pub fn permission(self) -> (&'static str, &'static str) {
         match self {
             Self::ReadMetadata | Self::ReadLogEndOffsets => ("Describe", "all topics"),
             Self::ReadTopicSettings => ("DescribeConfigs", "all topics"),
@@ -231,13 +234,16 @@ impl Ability {
 }
 
 impl Checkup {
-    /// Returns whether the user lacks a right that failovers need.
-    pub fn lacks_rights(&self) -> bool {
+    /// Returns whether the user lacks a permission that failovers need.
+    pub fn lacks_permissions(&self) -> bool {
         self.hidden_partitions.is_some()
-            || self.missing_rights().any(|ability| !ability.is_optional())
+            || self
+                .missing_permissions()
+                .any(|ability| !ability.is_optional())
     }
 
-    /// Returns whether the cluster keeps Tanist from moving leadership, whatever rights it gets.
+    /// Returns whether the cluster keeps Tanist from moving leadership, whatever permissions it
+    /// gets.
     pub fn forbids_moves(&self) -> bool {
         matches!(
             self.access.get(&Ability::MoveLeadership),
@@ -248,16 +254,16 @@ impl Checkup {
     /// Returns whether the checkup has found nothing that keeps Tanist from doing what its settings
     /// ask for.
     pub fn has_passed(&self) -> bool {
-        !self.lacks_rights()
+        !self.lacks_permissions()
             && self.unusable_brokers.is_empty()
             && (self.settings.mode == Mode::Observe || !self.forbids_moves())
     }
 
-    pub fn missing_rights(&self) -> impl Iterator<Item = Ability> {
+    pub fn missing_permissions(&self) -> impl Iterator<Item = Ability> {
         let missing = self
             .access
             .iter()
-            .filter(|(_, access)| **access == Access::MissingRight);
+            .filter(|(_, access)| **access == Access::MissingPermission);
         missing.map(|(ability, _)| *ability)
     }
 
@@ -274,9 +280,9 @@ impl Checkup {
                 Some(NoFastFailover::UntestedRelease)
             }
             FastFailover::Tested | FastFailover::Always => {
-                let lacks_right =
-                    self.access.get(&Ability::ReadTopicSettings) == Some(&Access::MissingRight);
-                lacks_right.then_some(NoFastFailover::MinIsrUnknown)
+                let lacks_permission = self.access.get(&Ability::ReadTopicSettings)
+                    == Some(&Access::MissingPermission);
+                lacks_permission.then_some(NoFastFailover::MinIsrUnknown)
             }
         }
     }

@@ -246,7 +246,8 @@ pub enum RecoveryObstacle {
     /// No replica responds.
     #[serde(rename = "no_copy")]
     NoReplica,
-    /// Tanist lacks the right `Read` on the topic, without which Kafka does not tell the epochs.
+    /// Tanist lacks the `Read` permission on the topic, without which Kafka does not tell the
+    /// epochs.
     EpochsDenied,
     /// This running broker has not described its replica yet. Tanist asks every 5 s.
     NotReadYet(BrokerId),

@@ -188,7 +188,8 @@ impl Outcome {
         })
     }
 
-    /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing right.
+    /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing
+    /// permission.
     pub fn is_refused(&self) -> bool {
         let refused = |status: &StepStatus| {
             matches!(
@@ -273,7 +274,7 @@ pub enum StepRefusal {
     /// The new leader works, but its followers do not fetch from it.
     #[serde(rename = "not_copied")]
     NotReplicated,
-    /// The user of this node lacks a right that only requested changes need.
+    /// The user of this node lacks a permission that only requested changes need.
     ChangeDenied,
     TopicExists,
     /// Kafka's own policy for new topics or settings forbids it, or the request changes too many

@@ -124,7 +124,7 @@ impl BrokerFailure {
     }
 
     /// Estimates how long writes with acks=all wait after a crash, if Tanist's mode is `auto` and
-    /// it has all rights.
+    /// it has all permissions.
     pub fn crash_with_tanist(partitions: u64) -> Duration {
         Duration::from_millis(CrashOutage::of(partitions).acks_all_ms)
     }

@@ -35,8 +35,8 @@ impl AclResource {
     ///
     /// With `allow.everyone.if.no.acl.found=true`, everybody may do everything with a resource
     /// until it has an ACL. Kafka does not tell the value of this setting. But if a user lacks any
-    /// right, the resource has ACLs or the setting is off. `restricted` are the types for which
-    /// Tanist's user lacks a right, whatever the name of the resource is.
+    /// permission, the resource has ACLs or the setting is off. `restricted` are the types for
+    /// which Tanist's user lacks a permission, whatever the name of the resource is.
     pub fn safe_to_extend(
         restricted: &[ResourceType],
         mut with_acls: BTreeSet<Self>,

@@ -1,4 +1,4 @@
-//! Partitions that Tanist has no right to see.
+//! Partitions that Tanist has no permission to see.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -116,7 +116,8 @@ pub struct LoginProblems {
     #[serde(default)]
     pub has_expired_certificate: bool,
     /// Kafka would refuse changes that this node may have to make.
-    pub lacks_rights: bool,
+    #[serde(rename = "lacks_rights")]
+    pub lacks_permissions: bool,
     /// A broker responds, but the node cannot reach the addresses in `advertised.listeners`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wrong_address: Option<String>,

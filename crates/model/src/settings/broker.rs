@@ -5,7 +5,7 @@ use super::topic::{
     BOOLEAN, Danger, INT_MAX, KafkaSetting, MIN_ISR, UNCLEAN_ELECTIONS, ValidValues, setting,
 };
 
-/// The setting that is empty if Kafka checks no rights. Tanist only reads it.
+/// The setting that is empty if Kafka checks no permissions. Tanist only reads it.
 pub const AUTHORIZER: &str = "authorizer.class.name";
 
 /// A setting of brokers.

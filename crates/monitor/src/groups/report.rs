@@ -435,7 +435,7 @@ fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) 
         .and_then(|known| known.time)
         .is_some_and(|time| lag.time >= time - time / 4);
 
-    // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes
+    // Without the DescribeConfigs permission, only the start of the log shows that Kafka deletes
     // records.
     let deletes_by_size =
         Offset(0) < range.start && retention.is_none_or(|known| known.partition_bytes.is_some());

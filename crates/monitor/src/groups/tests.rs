@@ -585,7 +585,7 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
         The only consumer group does not keep up.
           billing is 4 min behind since 14:06:00 UTC. Kafka responds in 3.0 ms; member app-2 at 10.0.0.2 has not
             committed since 14:05:10 UTC. Read the consumer's log. Details: tanist groups billing
-        Kafka hides 2 groups from Tanist. `tanist doctor --acls` shows how to grant the right Describe on them.
+        Kafka hides 2 groups from Tanist. `tanist doctor --acls` shows how to grant the Describe permission on them.
 
         GROUP    MEMBERS  TOPICS  LAG    RECORDS  BEHIND SINCE  PACE
         billing  2        t1      4 min  48200    14:06:00 UTC  slower than producers
@@ -604,9 +604,9 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
         t1-0       app-1   1 s    100      -             as fast as producers
         t1-1       app-1   1 s    100      -             as fast as producers
 
-        Tanist sees no consumer group billing. It may have been deleted, or Tanist may lack the right Describe on it.
+        Tanist sees no consumer group billing. It may have been deleted, or Tanist may lack the Describe permission on it.
         Tanist sees no consumer groups.
-        Kafka hides groups from users that lack the right Describe on them.
+        Kafka hides groups from users that lack the Describe permission on them.
     "#]]
     .assert_eq(&(before + "\n" + &show(&after, Some("billing")) + &show(&after, None)));
 }
@@ -984,7 +984,7 @@ fn other_kinds_of_groups_are_not_called_deleted() {
         connect is not a consumer group, so it has no lag. Kafka Connect and Schema Registry use such groups to
           coordinate their workers.
         Tanist sees no consumer groups.
-        Kafka hides groups from users that lack the right Describe on them.
+        Kafka hides groups from users that lack the Describe permission on them.
         The cluster has 1 share group, whose lag Tanist does not know.
     "#]].assert_eq(&answers.concat());
 }

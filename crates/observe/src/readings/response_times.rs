@@ -24,7 +24,7 @@ impl ResponseTimes {
             Fact::BrokerSettings { broker, .. } => (ProbeKind::BrokerSettings, Some(*broker)),
             Fact::Reassignments { .. } => (ProbeKind::Reassignments, None),
             Fact::TopicSettings { .. } => (ProbeKind::TopicSettings, None),
-            // A refusal is a response too. Operators may withhold a right on purpose.
+            // A refusal is a response too. Operators may withhold a permission on purpose.
             Fact::Unavailable {
                 broker,
                 probe,

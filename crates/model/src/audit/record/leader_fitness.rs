@@ -17,7 +17,7 @@ pub struct LeaderFitness {
     /// changes. `None` if it has never reached it.
     #[serde(with = "OptionalMillis", rename = "controller_ok_ago_ms")]
     pub controller_ok_ago: Option<Duration>,
-    /// Whether Kafka has refused a change of this node because of a missing right.
+    /// Whether Kafka has refused a change of this node because of a missing permission.
     #[serde(default, skip_serializing_if = "is_default")]
     pub changes_denied: ChangesDenied,
 }
@@ -39,7 +39,7 @@ pub enum ChangesDenied {
 pub enum UnfitToLead {
     /// The node cannot reach Kafka's active controller, so it could not send any changes.
     ControllerUnreachable,
-    /// The node's Kafka user lacks a right, so Kafka refuses its changes.
+    /// The node's Kafka user lacks a permission, so Kafka refuses its changes.
     ChangesDenied,
     /// The node's health score is so bad that it does not vote.
     Unhealthy,

@@ -189,7 +189,7 @@ pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(
         format!("Kafka refuses changes from {}", join_and(nodes)),
         vec![
-            "Tanist can only act while a node with the rights leads it.".into(),
+            "Tanist can only act while a node with the permissions leads it.".into(),
             text!(
                 "Give their Kafka user Alter on the cluster. This prints the command: {}",
                 actions::command("tanist doctor --acls --config FILE")

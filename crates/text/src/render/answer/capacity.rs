@@ -109,8 +109,8 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
     if !view.topics.is_empty() && !view.topics.iter().any(|topic| topic.has_known_settings) {
         return text!(
             "It is not known whether a disk fills up, because Tanist has not read how long Kafka \
-             keeps the topics. That needs the right DescribeConfigs. The fullest disk, that of \
-             {}, is {} % full.",
+             keeps the topics. That needs the DescribeConfigs permission. The fullest disk, that \
+             of {}, is {} % full.",
             first.broker,
             first.used_percent()
         );

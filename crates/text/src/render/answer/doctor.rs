@@ -70,8 +70,8 @@ pub fn checkup(view: &CheckupView, style: Style) -> Text {
     text.push("\nWhat Tanist can do on this cluster\n");
     text.push(&abilities(checkup, style));
     let unneeded = [
-        (&checkup.unneeded_rights, "the cluster"),
-        (&checkup.unneeded_topic_rights, "topics"),
+        (&checkup.unneeded_permissions, "the cluster"),
+        (&checkup.unneeded_topic_permissions, "topics"),
     ];
 
     let unneeded = unneeded
@@ -82,8 +82,8 @@ pub fn checkup(view: &CheckupView, style: Style) -> Text {
         .collect();
     if !unneeded.is_empty() {
         let line = format!(
-            "This user has rights that Tanist does not need ({}). If Kafka has an authorizer, \
-             create a user that has only the rights in `tanist doctor --acls`.",
+            "This user has permissions that Tanist does not need ({}). If Kafka has an authorizer, \
+             create a user that has only the permissions in `tanist doctor --acls`.",
             unneeded.join("; ")
         );
         text.push(&text!("\n{}", wrap(&line, style)));
@@ -112,7 +112,7 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
             "Tanist watches this cluster and changes nothing"
         }
         (Mode::Observe, _) => "Tanist works with this cluster, and will only watch it",
-        (Mode::Approve | Mode::Auto, Some(Access::MissingRight)) => {
+        (Mode::Approve | Mode::Auto, Some(Access::MissingPermission)) => {
             "Tanist leaves failovers to Kafka, because its user lacks Alter on the cluster"
         }
         (Mode::Approve, Some(Access::Allowed)) => {
@@ -325,7 +325,7 @@ fn improvements(view: &CheckupView, style: Style) -> Text {
     for improvement in found {
         match improvement {
             Improvement::Grant(ability) => grants
-                .entry(ability.right())
+                .entry(ability.permission())
                 .or_default()
                 .push(purpose(ability)),
             Improvement::SetModeAuto => lines.push(match checkup.settings.mode_source {
@@ -341,7 +341,7 @@ fn improvements(view: &CheckupView, style: Style) -> Text {
     }
 
     if !grants.is_empty() {
-        lines.push("`tanist doctor --acls` prints the commands that grant missing rights.");
+        lines.push("`tanist doctor --acls` prints the commands that grant missing permissions.");
     }
 
     let mut text = text!("\nWhat would help\n");
@@ -366,8 +366,8 @@ fn abilities(checkup: &Checkup, style: Style) -> String {
     for (ability, access) in &checkup.access {
         let possible = match access {
             Access::Allowed => "yes".to_owned(),
-            Access::MissingRight => {
-                let (operation, resource) = ability.right();
+            Access::MissingPermission => {
+                let (operation, resource) = ability.permission();
                 format!("no: the user lacks {operation} on {resource}")
             }
             Access::NotOffered => "no: this cluster does not offer the request".to_owned(),

@@ -172,13 +172,14 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
         let groups = count_text(view.denied, "group");
         lines.push(format!(
             "Kafka hides {groups} from Tanist. `tanist doctor --acls` shows how to grant the \
-             right Describe on them."
+             Describe permission on them."
         ));
     } else if let Some(problem) = view.no_offsets_topic {
         lines.push(risk_text(&Risk::NoOffsetsTopic(problem)).plain());
     } else if view.count == 0 && !view.shows_all {
-        lines
-            .push("Kafka hides groups from users that lack the right Describe on them.".to_owned());
+        lines.push(
+            "Kafka hides groups from users that lack the Describe permission on them.".to_owned(),
+        );
     }
 
     if view.share_groups > 0 {
@@ -649,7 +650,7 @@ pub(crate) fn unwatched(name: &str, kind: UnwatchedGroup) -> Text {
 pub(crate) fn not_found(name: &str, similar: &[String]) -> String {
     format!(
         "Tanist sees no consumer group {}. It may have been deleted, or Tanist may lack the \
-         right Describe on it.{}",
+         Describe permission on it.{}",
         escape(name),
         similar_text(similar)
     )

@@ -204,7 +204,7 @@ fn verdict(
     }
 
     match partition_count {
-        // A user without rights sees an empty cluster, too.
+        // A user without permissions sees an empty cluster, too.
         Some(0) if super::status::has_current_metadata(view) => (
             Urgency::Unknown,
             "Tanist sees no topics.".to_owned(),

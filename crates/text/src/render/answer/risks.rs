@@ -440,7 +440,7 @@ pub(crate) fn cannot_see(hidden: &HiddenPartitions) -> String {
 /// Says how hidden partitions become visible. An ACL that denies wins over all that allow.
 pub(crate) fn grant_describe() -> Text {
     text!(
-        "Grant the right, and remove any ACL that denies it. This prints the command: {}",
+        "Grant the permission, and remove any ACL that denies it. This prints the command: {}",
         actions::command("tanist doctor --acls --config FILE")
     )
 }

@@ -414,7 +414,7 @@ fn obstacle_text(obstacle: FailoverObstacle) -> String {
         }
         FailoverObstacle::ControllersHidden => {
             "Kafka does not show its controllers to Tanist's user. Run `tanist doctor` to see \
-             whether a right is missing. If not, Tanist can only watch this cluster"
+             whether a permission is missing. If not, Tanist can only watch this cluster"
                 .to_owned()
         }
         FailoverObstacle::BrokersTooSlow => sentences::brokers_too_slow(),

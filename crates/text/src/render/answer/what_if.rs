@@ -484,7 +484,7 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
         ),
         UnknownFact::MinIsr => {
             "Tanist does not know min.insync.replicas of all topics, so more can stop. It needs \
-             the right DescribeConfigs, and up to 30 s for a new topic."
+             the DescribeConfigs permission, and up to 30 s for a new topic."
                 .to_text()
         }
         UnknownFact::HiddenPartitions(hidden) => risk_text(&Risk::HiddenPartitions(hidden.clone())),

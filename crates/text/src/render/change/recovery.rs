@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::render::formatting::{
     TopicNames, count_text, join_and, join_sentences, named_partitions, shell_word,
 };
-use crate::render::kafka::acls::recovery_right_hint;
+use crate::render::kafka::acls::recovery_permission_hint;
 use crate::render::sentences::repair_or_recover;
 use crate::{Text, actions, text};
 use tanist_model::basics::ids::{BrokerId, Offset};
@@ -496,7 +496,7 @@ pub(crate) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
             RecoveryObstacle::EpochsDenied => text!(
                 "Tanist may not read the leader epochs of {partitions}, so it cannot tell which \
                  replica is the best. {}",
-                recovery_right_hint()
+                recovery_permission_hint()
             ),
             RecoveryObstacle::NotReadYet(broker) => text!(
                 "Tanist has not read the replica of {partitions} on {broker} yet. Try again in a \
@@ -819,7 +819,7 @@ mod tests {
         });
         expect![[r#"
             No replica of orders-0 responds. Start a broker that has one, with its old disks: see `tanist partitions --offline`.
-            Tanist may not read the leader epochs of orders-0, so it cannot tell which replica is the best. Give Tanist's Kafka user the right Read on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
+            Tanist may not read the leader epochs of orders-0, so it cannot tell which replica is the best. Give Tanist's Kafka user the Read permission on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
             Tanist has not read the replica of orders-0 on b3 yet. Try again in a few seconds. If this lasts, restart b3.
             A reassignment is still adding the best replica of orders-0, so Tanist does not elect it. Do not cancel the reassignment, because Kafka then deletes this replica. Start the other replicas with their old disks: see `tanist partitions --offline`.
             This plan has no room for orders-0. Request the recovery again when it is done."#]].assert_eq(&texts.join("\n"));

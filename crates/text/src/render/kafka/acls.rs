@@ -1,4 +1,4 @@
-//! `tanist doctor --acls`: the commands that give Tanist its rights in Kafka.
+//! `tanist doctor --acls`: the commands that give Tanist its permissions in Kafka.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ struct Grant<'a> {
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
-/// Returns the commands that give Tanist the rights that it needs, and the same as a Strimzi
+/// Returns the commands that give Tanist the permissions that it needs, and the same as a Strimzi
 /// resource.
 ///
 /// ACLs are only added to the resources in `safe`, because the first ACL of any other one could
@@ -108,11 +108,11 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     text
 }
 
-/// Says how to grant the right without which `tanist recover` cannot compare replicas.
-pub fn recovery_right_hint() -> Text {
+/// Says how to grant the permission without which `tanist recover` cannot compare replicas.
+pub fn recovery_permission_hint() -> Text {
     text!(
-        "Give Tanist's Kafka user the right Read on the topics, which also allows reading their \
-         records: `{}` prints the command.",
+        "Give Tanist's Kafka user the Read permission on the topics, which also allows reading \
+         their records: `{}` prints the command.",
         actions::command("tanist doctor --acls --config FILE")
     )
 }
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn acls_contain_only_needed_rights() {
+    fn acls_contain_only_needed_permissions() {
         expect![[r##"
             # Run these as an administrator of the cluster.
             # Also give User:tanist Alter on the cluster before you change act.mode from "observe".

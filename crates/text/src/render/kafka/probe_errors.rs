@@ -115,7 +115,7 @@ pub(crate) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
         ProbeError::NotTried => "wait a few seconds".to_owned(),
         ProbeError::Denied => {
             "run `tanist doctor --acls --config FILE` to see how to give this node's user the \
-             missing rights"
+             missing permissions"
                 .to_owned()
         }
         ProbeError::LoginFailed(_) => {

@@ -504,7 +504,7 @@ pub fn pause_file(node: NodeId, file: PauseFile) -> String {
 pub fn unfit_to_lead(why: UnfitToLead) -> &'static str {
     match why {
         UnfitToLead::ControllerUnreachable => "it cannot reach Kafka's controllers",
-        UnfitToLead::ChangesDenied => "Kafka refuses its changes because of a missing right",
+        UnfitToLead::ChangesDenied => "Kafka refuses its changes because of a missing permission",
         UnfitToLead::Unhealthy => "its own health score is too high",
     }
 }

@@ -48,7 +48,7 @@ pub fn refusal(why: StepRefusal) -> String {
         StepRefusal::NotReplicated => "the followers do not fetch from the new leader".to_owned(),
         StepRefusal::Denied | StepRefusal::ChangeDenied => {
             "Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give \
-             this node's user the missing rights"
+             this node's user the missing permissions"
                 .to_owned()
         }
         StepRefusal::TopicExists => "a topic with this name exists".to_owned(),

@@ -266,7 +266,7 @@ fn refused_command_says_what_to_do() {
 }
 
 #[test]
-fn refused_step_says_how_to_get_the_missing_right() {
+fn refused_step_says_how_to_get_the_missing_permission() {
     let mut entry = entries().swap_remove(6);
     let mut shown = |body: Body, expected: Expect| {
         entry.record.body = body;
@@ -293,7 +293,7 @@ fn refused_step_says_how_to_get_the_missing_right() {
         expect![[r#"
             plan 5e5e5e5e5e5e: failed without changing anything
               step 1: refused: Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give this
-                node's user the missing rights
+                node's user the missing permissions
 
             record 7 of inc-4 (outcome), 2026-11-22 03:12:07.460 UTC, log time 127.460s
             written by n1 in term 7 under policy 0c0c0c0c0c0c

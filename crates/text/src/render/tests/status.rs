@@ -219,7 +219,7 @@ fn status_says_how_to_get_missing_data() {
 
         This node cannot check
           the log directories, the log end offsets of b1 and b2 (access denied): run
-            `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights
+            `tanist doctor --acls --config FILE` to see how to give this node's user the missing permissions
           the cluster metadata (different cluster): this node belongs to cluster MkU3OEVBNTcwNTJENDM2Qg: correct its
             bootstrap servers, or follow "Kafka was recreated" in docs/guides/troubleshooting.md
           the active controller and the metadata lag (no response): check that Kafka is running, and that this node can

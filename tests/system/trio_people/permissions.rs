@@ -1,5 +1,5 @@
-//! Tanist must report missing Kafka rights before it needs them. The tests use a Kafka cluster with
-//! ACLs.
+//! Tanist must report missing Kafka permissions before it needs them. The tests use a Kafka cluster
+//! with ACLs.
 
 use std::net::SocketAddr;
 
@@ -50,7 +50,7 @@ async fn allowed(broker: SocketAddr) -> Vec<Operation> {
 }
 
 /// Restarts node 1 and waits until a problem in its status contains `part`. Returns all problems.
-async fn read_rights_problem(nodes: &TestTrio, part: &str) -> String {
+async fn read_permissions_problem(nodes: &TestTrio, part: &str) -> String {
     nodes.trio.kill_node(1).unwrap();
     nodes.trio.start_node(1).unwrap();
     until(part, PATIENCE, async || {
@@ -62,7 +62,7 @@ async fn read_rights_problem(nodes: &TestTrio, part: &str) -> String {
 
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-fn missing_rights_are_reported_before_they_are_needed() {
+fn missing_permissions_are_reported_before_they_are_needed() {
     with_testbed(async |_testbed| {
         let with_acls = ClusterOptions {
             brokers: 1,
@@ -77,7 +77,8 @@ fn missing_rights_are_reported_before_they_are_needed() {
         let nodes = TestTrio::begin(trio, folder).await;
         assert_eq!(allowed(broker).await, ALL);
 
-        // The cluster has no topics yet, so two abilities are unknown, but no right is missing.
+        // The cluster has no topics yet, so two abilities are unknown, but no permission is
+        // missing.
         println!("{}", nodes.run_expecting(1, &["doctor"], 0).await.stdout);
 
         change_cluster_acls(&cluster, ALLOW, &[ALTER, DESCRIBE, CREATE]).await;
@@ -86,7 +87,7 @@ fn missing_rights_are_reported_before_they_are_needed() {
             (allowed(broker).await == [Operation::Describe]).then_some(())
         })
         .await;
-        let problem = read_rights_problem(&nodes, "elections").await;
+        let problem = read_permissions_problem(&nodes, "elections").await;
         println!("without ALTER: {problem}");
         let checkup = nodes.run_expecting(1, &["doctor"], 1).await.stdout;
         assert!(checkup.contains("Grant Alter on the cluster"), "{checkup}");
@@ -97,7 +98,8 @@ fn missing_rights_are_reported_before_they_are_needed() {
     });
 }
 
-/// Gives a user all rights on the topic "payroll". The first ACL of a topic locks out all others.
+/// Gives a user all permissions on the topic "payroll". The first ACL of a topic locks out all
+/// others.
 async fn allow_payroll_to(cluster: &Cluster, user: &'static str) {
     let acl = allow(user, TOPIC, "payroll", EVERYTHING);
     create_acls(cluster.bootstrap(Listener::Clients)[0], vec![acl]).await;
