@@ -30,7 +30,7 @@ use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::failover::observation::{Fact, Observation, ProbeRequest, ReadScope};
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::operator::access::Refusals;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
@@ -57,8 +57,8 @@ pub struct Inputs {
     /// Reports that the audit log was damaged and set aside.
     pub history_rebuilt: mpsc::Receiver<()>,
     pub audit_report: watch::Receiver<AuditReport>,
-    /// Reports every change of the problems with logins to Kafka.
-    pub login_problems: mpsc::Receiver<LoginProblems>,
+    /// Reports every change of the problems with authentication to Kafka.
+    pub authentication_problems: mpsc::Receiver<AuthenticationProblems>,
     pub group_summaries: mpsc::Receiver<GroupSummary>,
     /// The requests that the servers have refused. The newest sender is told when all of them
     /// are recorded.
@@ -240,8 +240,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                     let report = self.inputs.audit_report.borrow().clone();
                     self.step(Event::AuditReport(Box::new(report)))
                 }
-                Some(problems) = self.inputs.login_problems.recv() => {
-                    self.step(Event::LoginProblems(problems))
+                Some(problems) = self.inputs.authentication_problems.recv() => {
+                    self.step(Event::AuthenticationProblems(problems))
                 }
                 Some(groups) = self.inputs.group_summaries.recv() => {
                     self.step(Event::GroupsRead(groups))

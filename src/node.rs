@@ -55,7 +55,7 @@ use answers::request_handler::RequestHandler;
 use answers::servers::start_servers;
 use data_dir::{PAUSE_FILE, raft_dir, read_cluster_id};
 use identity_provider::OpenIdConnect;
-use kafka_access::{KafkaAccess, watch_logins};
+use kafka_access::{KafkaAccess, watch_authentication};
 use language_model::{check_model, language_model};
 use node_clock::NodeClock;
 use node_settings::node_settings;
@@ -84,7 +84,7 @@ use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Listener, NodeId, Person, Term};
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::failover::observation::Observation;
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::operator::access::Refusals;
 use tanist_model::settings::people::UserRole;
 use tanist_monitor::SharedMonitor;
@@ -234,10 +234,12 @@ pub(super) async fn run_node(
     };
     let mut background = vec![monitoring];
     answers.host(|| parts.start_recorders(&mut background));
-    let (problems, logins) = answers.host(|| parts.start_checks(&mut background));
+    let (problems, authentication) = answers.host(|| parts.start_checks(&mut background));
     background.push(tokio::spawn(follow_mode(Arc::clone(&parts.client), modes)));
 
-    let (inputs, outputs, ends) = parts.connect_driver(observations, mode, logins).await?;
+    let (inputs, outputs, ends) = parts
+        .connect_driver(observations, mode, authentication)
+        .await?;
     let people = People::new(settings.api.roles.clone(), outputs.settings.subscribe());
     for update in unstored {
         outputs.history.send(update)?;
@@ -344,11 +346,11 @@ impl SharedParts<'_> {
     }
 
     /// Starts the tasks that check the language model and the access to Kafka. Returns their
-    /// results for people, and the changes of the login problems for the driver.
+    /// results for people, and the changes of the authentication problems for the driver.
     fn start_checks(
         &self,
         tasks: &mut Vec<JoinHandle<()>>,
-    ) -> (SetupProblems, mpsc::Receiver<LoginProblems>) {
+    ) -> (SetupProblems, mpsc::Receiver<AuthenticationProblems>) {
         let (model_problem, reviewer) = watch::channel(None);
         tasks.push(tokio::spawn(check_model(self.model.clone(), model_problem)));
 
@@ -372,12 +374,12 @@ impl SharedParts<'_> {
             found_address,
         )));
 
-        let (login_changes, login_problems) = mpsc::channel(1);
-        tasks.push(tokio::spawn(watch_logins(
+        let (authentication_changes, authentication_problems) = mpsc::channel(1);
+        tasks.push(tokio::spawn(watch_authentication(
             self.kafka.clone(),
             permissions.clone(),
             wrong_address.clone(),
-            login_changes,
+            authentication_changes,
         )));
 
         let problems = SetupProblems {
@@ -385,7 +387,7 @@ impl SharedParts<'_> {
             permissions,
             wrong_address,
         };
-        (problems, login_problems)
+        (problems, authentication_problems)
     }
 
     /// Creates the driver's channels. Also starts the services that bring channels of their own:
@@ -394,7 +396,7 @@ impl SharedParts<'_> {
         &self,
         observations: mpsc::Sender<Observation>,
         mode: watch::Sender<Mode>,
-        login_problems: mpsc::Receiver<LoginProblems>,
+        authentication_problems: mpsc::Receiver<AuthenticationProblems>,
     ) -> anyhow::Result<(Inputs, Outputs, DriverEnds)> {
         let (notifications, alerts) = watch::channel(None);
         let (maintenance, maintained) = watch::channel(Maintenances::new());
@@ -419,7 +421,7 @@ impl SharedParts<'_> {
             pause_file,
             history_rebuilt,
             audit_report: self.audit_report.subscribe(),
-            login_problems,
+            authentication_problems,
             group_summaries,
             refusals,
             planned: planners.planned,

@@ -33,7 +33,7 @@ tests:
           - exp_labels: { severity: critical, source: metadata }
             exp_annotations:
               summary: No Tanist node has had metadata from Kafka for 4m 31s
-              description: "Either all brokers are down, or Tanist can no longer reach them or log in. See the reason: tanist status"
+              description: "Either all brokers are down, or Tanist can no longer reach them or authenticate. See the reason: tanist status"
               runbook: docs/reference/alerts.md#tanist-alerts
 
   - name: a rolling restart raises no alert
@@ -154,7 +154,7 @@ tests:
               description: "The broker stops when /data is full. Shorten the retention of large topics (tanist change config), or add space"
               runbook: docs/reference/alerts.md#kafka-alerts
 
-  - name: a node that cannot log in to Kafka and a certificate that expires soon are reported once
+  - name: a node that cannot authenticate to Kafka and a certificate that expires soon are reported once
     interval: 1m
     input_series:
       - { series: 'tanist_login_failures{instance="n1"}', values: "0x30" }
@@ -170,7 +170,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: 1 of three Tanist nodes cannot log in to Kafka
+              summary: 1 of three Tanist nodes cannot authenticate to Kafka
               description: "They may not notice that a broker fails. See the cause and what to correct: tanist status"
               runbook: docs/reference/alerts.md#tanist-alerts
       - alertname: TanistCertificateExpires

@@ -177,7 +177,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No Tanist node has had metadata from Kafka for {{ humanizeDuration $value }}"
-          description: "Either all brokers are down, or Tanist can no longer reach them or log in. See the reason: tanist status"
+          description: "Either all brokers are down, or Tanist can no longer reach them or authenticate. See the reason: tanist status"
           runbook: docs/reference/alerts.md#tanist-alerts
       - alert: TanistPlanWaits
         # While no broker is down, the plan only returns leadership, which can wait.
@@ -194,7 +194,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} of three Tanist nodes cannot log in to Kafka"
+          summary: "{{ $value }} of three Tanist nodes cannot authenticate to Kafka"
           description: "They may not notice that a broker fails. See the cause and what to correct: tanist status"
           runbook: docs/reference/alerts.md#tanist-alerts
       - alert: TanistCertificateExpires

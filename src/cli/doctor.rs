@@ -22,7 +22,7 @@ use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_kafka_client::wire::{
-    AccessMode, ClusterView, Configured, Connection, LogDir, LoginError, RegisteredBroker,
+    AccessMode, AuthenticationError, ClusterView, Configured, Connection, LogDir, RegisteredBroker,
     ResponseError, Setting, WireError, is_denial,
 };
 use tanist_model::answer::advice::KafkaTimeout;
@@ -257,12 +257,12 @@ fn address_problem(error: &WireError) -> AddressProblem {
     match error {
         WireError::Unreachable { why, .. } => AddressProblem::Unreachable(why.to_string()),
         // The whole error advises another password, but a broker has just accepted this one.
-        WireError::LoginFailed {
-            error: LoginError {
+        WireError::AuthenticationFailed {
+            error: AuthenticationError {
                 refusal: Some(why), ..
             },
             ..
-        } => AddressProblem::LoginRefused(why.clone()),
+        } => AddressProblem::AuthenticationRefused(why.clone()),
         _ => AddressProblem::Failed(error.to_string()),
     }
 }

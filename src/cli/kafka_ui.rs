@@ -52,7 +52,8 @@ const UNUSED: [(&[&str], &str); 9] = [
     ),
     (
         &["KAFKA_CLUSTERS_0_PROPERTIES_", "KAFKA_CLUSTERS_0_SSL_"],
-        "Tanist takes only the address, the login, and the files for TLS if the protocol uses TLS",
+        "Tanist takes only the address, the credentials, and the files for TLS if the protocol \
+         uses TLS",
     ),
     (
         &[CLUSTER],

@@ -114,7 +114,7 @@ impl NamedCluster {
             .transpose()
             .map_err(|error| self.reworded(&error))?;
 
-        let (login, ignored) = imported
+        let (security, ignored) = imported
             .map(|imported| (imported.settings, imported.ignored))
             .unwrap_or_default();
         for line in self
@@ -125,10 +125,10 @@ impl NamedCluster {
             tracing::warn!("{line}");
         }
 
-        let login = login
+        let security = security
             .lines()
             .filter(|line| !line.contains("kafka.bootstrap."));
-        let text: String = login.map(|line| format!("{line}\n")).collect();
+        let text: String = security.map(|line| format!("{line}\n")).collect();
         let text = format!(
             "kafka.bootstrap.servers = {}\n{text}",
             serde_json::Value::from(self.servers.as_str())
@@ -268,7 +268,7 @@ mod tests {
         expect![[r#"
             Tanist does not use AUTH_TYPE and SPRING_SECURITY_USER_PASSWORD: the page opens only with the address that Tanist prints, which has a token
             Tanist does not use SERVER_SERVLET_CONTEXT_PATH: the page is at /
-            Tanist does not use KAFKA_CLUSTERS_0_PROPERTIES_ACKS: Tanist takes only the address, the login, and the files for TLS if the protocol uses TLS
+            Tanist does not use KAFKA_CLUSTERS_0_PROPERTIES_ACKS: Tanist takes only the address, the credentials, and the files for TLS if the protocol uses TLS
             Tanist does not use KAFKA_CLUSTERS_0_SCHEMAREGISTRY: Tanist talks only to the brokers, and reads no records
             Tanist does not use KAFKA_CLUSTERS_1_NAME: Tanist shows one cluster; start it once for each
             Tanist does not use DYNAMIC_CONFIG_ENABLED: Tanist takes the cluster only from the variables KAFKA_CLUSTERS_0_*
@@ -315,7 +315,7 @@ mod tests {
             cannot use the variables of kafka-ui:
               cannot read /no/ssl.jks (No such file or directory (os error 2)): correct KAFKA_CLUSTERS_0_PROPERTIES_SSL_KEYSTORE_LOCATION or the file's permissions
             cannot use the variables of kafka-ui:
-              KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL is missing, although the file has settings for TLS or a login: add KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL=SASL_SSL, or the protocol of your listener
+              KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL is missing, although the file has settings for TLS or SASL: add KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL=SASL_SSL, or the protocol of your listener
             KAFKA_CLUSTERS_0_BOOTSTRAP_SERVERS: "kafka" is not a host with a port: write it as HOST:PORT
             --bootstrap-server: "kafka" is not a host with a port: write it as HOST:PORT
         "#]].assert_eq(&refusals.concat());

@@ -195,14 +195,14 @@ async fn prepare_data_directories(nodes: &[Settings]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The files stay if Kafka does not respond, because people may have to add a login to them.
+/// The files stay if Kafka does not respond, because people may have to add credentials to them.
 fn local_result(arguments: &SetupArguments, prepared: anyhow::Result<()>) -> String {
     let folder = shell_word(&arguments.folder.to_string_lossy());
     if let Err(error) = prepared {
         return format!(
             "The nodes are not ready: {error:#}.\n\
              If the address was wrong, delete {folder}, and run this command again.\n\
-             If Kafka wants a login, add the lines of `tanist config import` to each file. \
+             If Kafka requires authentication, add the lines of `tanist config import` to each file. \
              Then:\n  \
              for n in 1 2 3; do {} node init --if-needed --config {folder}/node-$n.toml; done\n",
             program()
@@ -244,7 +244,7 @@ fn host_steps(arguments: &SetupArguments) -> String {
     let mut text = format!(
         "The settings and certificates of three nodes are in {folder}. The nodes only observe.\n\
          Keep {AUTHORITY_KEY} safe, and off the nodes: it creates and renews their certificates.\n\
-         If Kafka wants a login, `tanist config import client.properties` prints the lines to \
+         If Kafka requires authentication, `tanist config import client.properties` prints the lines to \
          add.\n\
          \n\
          Copy the files:\n"

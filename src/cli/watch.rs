@@ -95,16 +95,16 @@ pub(super) async fn run(
     let token = create_token().context("the system has no random numbers")?;
     announce(&settings, &token, &folder.0, output)?;
     // `tanist doctor` does not read the variables of kafka-ui.
-    let has_login = settings.brokers_security.protocol != SecurityProtocol::Plaintext;
+    let has_security_settings = settings.brokers_security.protocol != SecurityProtocol::Plaintext;
     let file = arguments
         .command_config
-        .or_else(|| has_login.then(|| "client.properties".into()));
-    let login =
+        .or_else(|| has_security_settings.then(|| "client.properties".into()));
+    let command_config =
         file.map(|file| format!(" --command-config {}", shell_word(&file.to_string_lossy())));
     let arguments = format!(
         "--bootstrap-server {}{}",
         shell_word(&named.servers),
-        login.unwrap_or_default()
+        command_config.unwrap_or_default()
     );
 
     let watching = Watching {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 use tanist_model::settings::definition::{ListItem as _, Presence, SettingValue as _};
 
 use super::HostPort;
@@ -32,7 +32,7 @@ const MECHANISMS: [SaslMechanism; 4] = [
     SaslMechanism::OauthBearer,
 ];
 
-/// Properties that name a Java class which takes part in the login.
+/// Properties that name a Java class which takes part in authentication.
 const LOGIN_CLASSES: [&str; 4] = [
     "sasl.login.callback.handler.class",
     "sasl.client.callback.handler.class",
@@ -294,8 +294,8 @@ impl<'a> Import<'a> {
             self.add_tls(&mut security);
         }
         if protocol.uses_sasl() {
-            let login = self.add_login(&mut security);
-            self.accept(login);
+            let sasl = self.add_sasl(&mut security);
+            self.accept(sasl);
         }
 
         if name.is_none()
@@ -305,8 +305,8 @@ impl<'a> Import<'a> {
                 .any(|key| key.starts_with("sasl.") || key.starts_with("ssl."))
         {
             self.problems.push(
-                "security.protocol is missing, although the file has settings for TLS or a \
-                 login: add security.protocol=SASL_SSL, or the protocol of your listener"
+                "security.protocol is missing, although the file has settings for TLS or \
+                 SASL: add security.protocol=SASL_SSL, or the protocol of your listener"
                     .into(),
             );
         }
@@ -461,7 +461,7 @@ impl<'a> Import<'a> {
         Ok(Some((value, blocks)))
     }
 
-    fn add_login(&mut self, security: &mut ListenerSecurity) -> Result<(), String> {
+    fn add_sasl(&mut self, security: &mut ListenerSecurity) -> Result<(), String> {
         let name = self
             .first(&["sasl.mechanism", "sasl.mechanisms"])
             .map(|(_, name)| name);
@@ -472,7 +472,7 @@ impl<'a> Import<'a> {
             if !class.is_empty() && !KNOWN_LOGIN_CLASSES.contains(&short_name) {
                 return Err(format!(
                     "{key} names {class}, which Tanist cannot run: create a user for Tanist that \
-                     logs in with a password, and remove {key}"
+                     authenticates with a password, and remove {key}"
                 ));
             }
         }
@@ -499,8 +499,8 @@ impl<'a> Import<'a> {
             return self.add_oauth(&module, security);
         }
 
-        let user = self.login_option(&module, "username", &["sasl.username"]);
-        let password = self.login_option(&module, "password", &["sasl.password"]);
+        let user = self.sasl_option(&module, "username", &["sasl.username"]);
+        let password = self.sasl_option(&module, "password", &["sasl.password"]);
         let (Some(user), Some(password)) = (user, password) else {
             return Err(
                 "the user name or the password is missing: add both to sasl.jaas.config. If Java \
@@ -531,7 +531,7 @@ impl<'a> Import<'a> {
             "sasl.oauthbearer.token.endpoint.url is missing: set it to the address at which the \
              identity provider issues tokens",
         )?;
-        security.oauth_scope = self.login_option(module, "scope", &["sasl.oauthbearer.scope"]);
+        security.oauth_scope = self.sasl_option(module, "scope", &["sasl.oauthbearer.scope"]);
         security.oauth_urlencode = self
             .value("sasl.oauthbearer.header.urlencode")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -574,8 +574,8 @@ impl<'a> Import<'a> {
                 "sasl.oauthbearer.client.credentials.client.secret",
                 "sasl.oauthbearer.client.secret",
             ];
-            let id = self.login_option(module, "clientId", &id_keys);
-            let secret = self.login_option(module, "clientSecret", &secret_keys);
+            let id = self.sasl_option(module, "clientId", &id_keys);
+            let secret = self.sasl_option(module, "clientSecret", &secret_keys);
 
             let (Some(id), Some(secret)) = (id, secret) else {
                 return Err(
@@ -592,9 +592,9 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Returns a part of the login. As in Kafka, properties of their own take precedence over
+    /// Returns a SASL option. As in Kafka, properties of their own take precedence over
     /// `sasl.jaas.config`.
-    fn login_option(&mut self, module: &LoginOptions, name: &str, keys: &[&str]) -> Option<String> {
+    fn sasl_option(&mut self, module: &LoginOptions, name: &str, keys: &[&str]) -> Option<String> {
         self.first(keys)
             .map(|(_, value)| value)
             .or_else(|| module.get(name).cloned())

@@ -8,7 +8,7 @@ use http::Uri;
 use tanist_consensus::NAME_MAX;
 use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::NodeId;
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 
 use super::host_port::HostPort;
 use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, LlmSection, Settings};

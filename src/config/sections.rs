@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, ClusterId, NodeId, Person};
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::definition::{
     Bytes, ListItem, Presence, Setting, SettingValue, settings,
@@ -27,7 +27,7 @@ pub struct Settings {
     /// The three nodes of the trio, including this one. Empty for a single node.
     pub peers: Vec<Peer>,
     pub kafka: KafkaSection,
-    /// How to log in at the brokers.
+    /// How to authenticate to the brokers.
     pub brokers_security: ListenerSecurity,
     pub policy: Policy,
     pub isolate: IsolateSection,
@@ -79,7 +79,7 @@ impl SecurityProtocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Returns whether connections begin with a SASL login: `SASL_PLAINTEXT` and `SASL_SSL`.
+    /// Returns whether connections begin with SASL authentication: `SASL_PLAINTEXT` and `SASL_SSL`.
     pub fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -247,7 +247,7 @@ settings! {
         /// its address in `peers`, for example behind NAT. Usually, the node uses the port in
         /// `peers` on all its network interfaces.
         listen: Option<SocketAddr>, optional "0.0.0.0:7401";
-        /// The nodes log in to each other with certificates, which `tanist node certificates`
+        /// The nodes authenticate to each other with certificates, which `tanist node certificates`
         /// creates. This one must be valid for the DNS name node-1 if the node has the ID 1 (PEM).
         tls_cert as "tls.cert": PathBuf, default PathBuf::from("/etc/tanist/node.crt");
         /// Private key of this certificate (PEM).
@@ -274,10 +274,11 @@ settings! {
 }
 
 settings! {
-    /// How this node logs in to the brokers.
+    /// How this node authenticates to the brokers.
     pub struct ListenerSecurity {
         /// Protocol of the listener, as in Kafka's security.protocol: "PLAINTEXT", "SSL" (TLS),
-        /// "SASL_PLAINTEXT" (login without encryption) or "SASL_SSL" (login over TLS).
+        /// "SASL_PLAINTEXT" (authentication without encryption) or "SASL_SSL" (authentication over
+        /// TLS).
         protocol: SecurityProtocol, default SecurityProtocol::Plaintext;
         /// Certificates of the authorities that signed the listener's certificate (PEM). If this is
         /// not set, Tanist trusts the authorities that this machine trusts. Tanist reads all files

@@ -307,7 +307,7 @@ pub(crate) async fn try_connect(
 
     Err(ConnectError::Unreachable(match most_telling {
         // These errors say themselves what to do.
-        Some(error @ (WireError::LoginFailed { .. } | WireError::ClosedEarly { .. })) => {
+        Some(error @ (WireError::AuthenticationFailed { .. } | WireError::ClosedEarly { .. })) => {
             error.to_string()
         }
         error => {
@@ -357,7 +357,9 @@ async fn connect_as_advertised(
     }
 
     let why = match error {
-        WireError::LoginFailed { .. } => return Err(ConnectError::Unreachable(error.to_string())),
+        WireError::AuthenticationFailed { .. } => {
+            return Err(ConnectError::Unreachable(error.to_string()));
+        }
         WireError::Unreachable { why, .. } => why.to_string(),
         _ => "no Kafka broker responds there".to_owned(),
     };
@@ -380,7 +382,7 @@ async fn connect_as_advertised(
     })
 }
 
-/// Returns the error that helps more. A broker that is down says nothing about the login, but
+/// Returns the error that helps more. A broker that is down says nothing about authentication, but
 /// another one may.
 fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
     if matches!(error, WireError::Unreachable { .. }) {

@@ -1,4 +1,4 @@
-//! The addresses of Kafka, and how this node logs in.
+//! The addresses of Kafka, and how this node authenticates.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,12 +18,14 @@ use tanist_kafka_client::wire::{
     Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
 };
 use tanist_model::basics::ids::ClusterId;
-use tanist_model::kafka::login::{CertificateExpiry, LoginProblems, SaslMechanism};
+use tanist_model::kafka::authentication::{
+    AuthenticationProblems, CertificateExpiry, SaslMechanism,
+};
 use tanist_monitor::risks::expiring_certificates;
 use tanist_platform::clock;
 use tanist_text::render::risk_text;
 
-const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const AUTHENTICATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Connections stay open for months, so a renewed certificate would not be noticed.
 const CERTIFICATE_RECHECK_INTERVAL: Duration = Duration::from_mins(10);
@@ -72,8 +74,8 @@ impl KafkaAccess {
         self
     }
 
-    /// Returns why this node cannot log in, and which certificates are broken or expire soon.
-    pub(super) fn login_problems(&self) -> LoginProblems {
+    /// Returns why this node cannot authenticate, and which certificates are broken or expire soon.
+    pub(super) fn authentication_problems(&self) -> AuthenticationProblems {
         // A report lists only the first certificates, so begin with the most urgent one.
         let mut all = self.certificate_expiry();
         all.sort_by_key(|expiry| expiry.wall_ms);
@@ -81,12 +83,12 @@ impl KafkaAccess {
         let now_ms = clock::wall_ms();
         let has_expired_certificate = all.iter().any(|expiry| expiry.wall_ms < now_ms);
         let certificates = expiring_certificates(all, now_ms);
-        LoginProblems {
+        AuthenticationProblems {
             failures: self.connect.security.problems(),
             expiring_certificates: certificates.map(|risk| risk_text(&risk).plain()).collect(),
             has_expired_certificate,
             broken_certificate_files: self.trio_files.as_ref().and_then(|files| files.problem()),
-            ..LoginProblems::default()
+            ..AuthenticationProblems::default()
         }
     }
 
@@ -130,26 +132,26 @@ impl KafkaAccess {
     }
 }
 
-/// Reports every change of the problems with logins and permissions, for the alerts.
-pub(super) async fn watch_logins(
+/// Reports every change of the problems with authentication and permissions, for the alerts.
+pub(super) async fn watch_authentication(
     kafka: KafkaAccess,
     permissions: watch::Receiver<PermissionProblem>,
     wrong_address: watch::Receiver<Option<String>>,
-    changes: mpsc::Sender<LoginProblems>,
+    changes: mpsc::Sender<AuthenticationProblems>,
 ) {
-    let mut ticks = tokio::time::interval(LOGIN_CHECK_INTERVAL);
-    let mut last = LoginProblems::default();
+    let mut ticks = tokio::time::interval(AUTHENTICATION_CHECK_INTERVAL);
+    let mut last = AuthenticationProblems::default();
     let mut rechecked_at = None;
     loop {
         ticks.tick().await;
         kafka.reread_own_certificates().await;
-        let mut current = kafka.login_problems();
+        let mut current = kafka.authentication_problems();
         let is_recent = rechecked_at
             .is_some_and(|at| clock::timestamp().since(at) < CERTIFICATE_RECHECK_INTERVAL);
         if !current.expiring_certificates.is_empty() && !is_recent {
             kafka.recheck_certificates().await;
             rechecked_at = Some(clock::timestamp());
-            current = kafka.login_problems();
+            current = kafka.authentication_problems();
         }
 
         current.lacks_permissions = permissions.borrow().lacks_permissions;

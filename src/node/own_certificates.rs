@@ -8,7 +8,7 @@ use crate::adapters::peers::tls::{TlsError, TlsFiles, belong_together};
 use crate::config::Settings;
 use tanist_kafka_client::wire::certificate_file_expiry;
 use tanist_model::basics::ids::NodeId;
-use tanist_model::kafka::login::CertificateExpiry;
+use tanist_model::kafka::authentication::CertificateExpiry;
 
 /// Returns the files in `node.tls`.
 pub(crate) fn trio_files(settings: &Settings) -> TlsFiles {

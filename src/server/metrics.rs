@@ -23,7 +23,7 @@ use tanist_model::basics::ids::{BrokerId, RecordIndex};
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LogDirState;
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::settings::mode::Mode;
 use tanist_monitor::groups::GroupReport;
 use tanist_monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
@@ -63,7 +63,7 @@ impl TextFormat {
 pub struct Metrics {
     pub status: Arc<StatusView>,
     pub cluster: ClusterMetrics,
-    pub logins: LoginProblems,
+    pub authentication: AuthenticationProblems,
     /// This node's version of Tanist.
     pub version: &'static str,
     pub dropped_log_lines: u64,
@@ -112,7 +112,7 @@ impl Collector for Metrics {
         }
 
         write_changes(&mut page, &self.cluster)?;
-        write_logins(&mut page, &self.logins)?;
+        write_authentication(&mut page, &self.authentication)?;
         write_kafka_traffic(&mut page, self)?;
         write_process(&mut page, self)?;
         if let Some(index) = self.stored_record {
@@ -428,17 +428,20 @@ fn write_process(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::Result
     )
 }
 
-fn write_logins(page: &mut MetricsWriter<'_>, logins: &LoginProblems) -> fmt::Result {
+fn write_authentication(
+    page: &mut MetricsWriter<'_>,
+    authentication: &AuthenticationProblems,
+) -> fmt::Result {
     page.number(
         "tanist_login_failures",
-        "Reasons why this node cannot log in to brokers. tanist status explains them",
-        logins.failures.len(),
+        "Reasons why this node cannot authenticate to brokers. tanist status explains them",
+        authentication.failures.len(),
     )?;
     page.number(
         "tanist_certificates_expiring",
         "Certificates that this node needs for its connections, and that expire soon. tanist \
          risks names them",
-        logins.expiring_certificates.len(),
+        authentication.expiring_certificates.len(),
     )
 }
 

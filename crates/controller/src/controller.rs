@@ -362,8 +362,8 @@ impl Controller {
                 self.observations.history_rebuilt = true;
                 Changed::OwnView
             }
-            Event::LoginProblems(problems) => {
-                self.observations.login_problems = problems;
+            Event::AuthenticationProblems(problems) => {
+                self.observations.authentication_problems = problems;
                 Changed::Nothing
             }
             Event::GroupsRead(groups) => {

@@ -21,7 +21,7 @@ use tanist_model::failover::observation::{Observation, ProbeRequest, Report};
 use tanist_model::failover::outcome::{NotSentReason, StepRefusal, StepStatus};
 use tanist_model::failover::plan::{PlanDigest, Step};
 use tanist_model::failover::review::{Review, ReviewBrief};
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::operator::access::{RefusalBatch, Refusals};
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
@@ -91,8 +91,8 @@ pub enum Event {
     HistoryRebuilt,
     /// The condition of this node's audit log has changed.
     AuditReport(Box<AuditReport>),
-    /// The problems of this node with its logins to Kafka have changed.
-    LoginProblems(LoginProblems),
+    /// The problems of this node with authentication to Kafka have changed.
+    AuthenticationProblems(AuthenticationProblems),
     /// The data directory of each Raft voter. Only the audit log needs it.
     MemberStores(BTreeMap<NodeId, String>),
     /// The number of voters in Raft. A new or recovered trio begins with one.
@@ -148,9 +148,10 @@ pub struct PeerReport {
     /// Whether Kafka refuses its changes.
     #[serde(default)]
     pub changes_denied: ChangesDenied,
-    /// Its problems with logins to Kafka.
+    /// Its problems with authentication to Kafka.
     #[serde(default)]
-    pub login_problems: LoginProblems,
+    #[serde(rename = "login_problems")]
+    pub authentication_problems: AuthenticationProblems,
     pub pause_file: PauseFile,
     /// What the leader should record about it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

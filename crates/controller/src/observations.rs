@@ -17,7 +17,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::{ProbeKind, Report};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_observe::fresh_log_end_offsets::FreshLogEndOffsets;
 use tanist_observe::tracker::BrokerTracker;
 use tanist_text::render::probe_error_line;
@@ -74,7 +74,7 @@ pub(super) struct Observations {
     /// before the first one.
     pub(super) last_record_delay: Option<Duration>,
     pub(super) audit: Box<AuditReport>,
-    pub(super) login_problems: LoginProblems,
+    pub(super) authentication_problems: AuthenticationProblems,
     pub(super) groups: GroupSummary,
     pub(super) node_records: NodeRecords,
     pub(super) unreviewed: UnreviewedPlans,
@@ -106,7 +106,7 @@ impl Observations {
             leads: false,
             last_record_delay: None,
             audit: Box::default(),
-            login_problems: LoginProblems::default(),
+            authentication_problems: AuthenticationProblems::default(),
             groups: GroupSummary::default(),
             node_records: NodeRecords::default(),
             unreviewed: UnreviewedPlans::default(),
@@ -147,7 +147,7 @@ impl Observations {
             report: self.tracker.report(now),
             controller_ok_ago: self.tracker.readings().controller_ok_ago(now),
             changes_denied: self.changes_denied(now),
-            login_problems: self.login_problems.clone(),
+            authentication_problems: self.authentication_problems.clone(),
             pause_file: self.pause_file,
             unrecorded: self.node_records.unrecorded(),
             head,
@@ -230,7 +230,7 @@ impl Observations {
     }
 
     fn changes_denied(&self, now: Timestamp) -> ChangesDenied {
-        let is_denied = self.login_problems.lacks_permissions
+        let is_denied = self.authentication_problems.lacks_permissions
             || self.denied_at.is_some_and(|at| now.since(at) < DENIED_FOR);
         if is_denied {
             ChangesDenied::Yes

@@ -5,7 +5,7 @@
 //! broker b1 rack a            # or: fenced, unregistered, unknown
 //! p0..p5 led b1 of 1,2,3 isr 1,2,3      # also: min 2, elr 2, e 7, internal, reassigning
 //! n1 sees b1 refused 60ms               # or: timed-out, late, recovering, reachable, denied,
-//!                                       # login-refused; also: sent 300ms
+//!                                       # credentials-refused; also: sent 300ms
 //! n2 metadata b1 lagging 2 records 1    # or: caught-up, missing, unknown
 //! ends p0 1=100 2=90                    # log end offset of each replica
 //! fresh p0 2=90 3=100                   # the same, read after the failure
@@ -47,7 +47,7 @@ use tanist_model::failover::observation::{
 use tanist_model::failover::snapshot::{
     ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot, broker_loads,
 };
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 use tanist_model::kafka::per_replica::PerReplica;
 
@@ -632,9 +632,9 @@ impl SnapshotBuilder {
             "timed-out" => Reachability::TimedOut,
             "recovering" => Reachability::Recovering,
             "denied" => Reachability::Unknown(ProbeError::Denied),
-            "login-refused" => {
-                Reachability::Unknown(ProbeError::LoginFailed(LoginFailure::CredentialsRefused))
-            }
+            "credentials-refused" => Reachability::Unknown(ProbeError::AuthenticationFailed(
+                AuthenticationFailure::CredentialsRefused,
+            )),
             _ => return None,
         };
 

@@ -16,7 +16,7 @@ use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, ProbeError, Reachability,
 };
 use tanist_model::failover::snapshot::{ReceivedReport, Snapshot};
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 
 /// A broker that pauses this often within some minutes will probably do so again.
 const LONG_PAUSES_MIN: u32 = 3;
@@ -492,23 +492,27 @@ pub(super) fn new_connection_error(
     errors.into_iter().max()
 }
 
-/// Returns why the broker refuses the login of a majority, on open connections or on new ones.
-pub fn login_failure(
+/// Returns why the broker refuses to authenticate a majority, on open connections or on new ones.
+pub fn authentication_failure(
     broker: BrokerId,
     snapshot: &Snapshot,
     policy: &Policy,
-) -> Option<LoginFailure> {
+) -> Option<AuthenticationFailure> {
     let failures = broker_observations(broker, snapshot, policy).filter_map(|own| {
         match (own.reachability, own.new_connection_error) {
-            (Reachability::Unknown(ProbeError::LoginFailed(failure)), _)
-            | (_, Some(ProbeError::LoginFailed(failure))) => Some(failure),
+            (Reachability::Unknown(ProbeError::AuthenticationFailed(failure)), _)
+            | (_, Some(ProbeError::AuthenticationFailed(failure))) => Some(failure),
             _ => None,
         }
     });
 
     // In these cases, the node has not asked the broker.
-    let refusals = failures
-        .filter(|failure| !matches!(failure, LoginFailure::UnusableFile | LoginFailure::NoToken));
+    let refusals = failures.filter(|failure| {
+        !matches!(
+            failure,
+            AuthenticationFailure::UnusableFile | AuthenticationFailure::NoToken
+        )
+    });
     reached_by_majority(refusals, snapshot)
 }
 

@@ -277,8 +277,10 @@ pub(super) fn pong<T>(response: &Response<T>, connection: &Connection) -> Pong {
 
 fn closed_because(reason: CloseReason) -> Cause {
     match reason {
-        // This node could not log in again, so it closed the connection itself.
-        CloseReason::LoginFailed(failure) => Cause::Other(ProbeError::LoginFailed(failure)),
+        // This node could not reauthenticate, so it closed the connection itself.
+        CloseReason::AuthenticationFailed(failure) => {
+            Cause::Other(ProbeError::AuthenticationFailed(failure))
+        }
         _ => Cause::Closed,
     }
 }
@@ -308,8 +310,8 @@ impl From<WireError> for CallError {
             WireError::Closed { reason, .. } => closed_because(*reason),
             WireError::Denied { code, .. } | WireError::Refused { code, .. } => Cause::Kafka(*code),
             WireError::ClosedEarly { .. } => Cause::Other(ProbeError::ClosedEarly),
-            WireError::LoginFailed { error, .. } => {
-                Cause::Other(ProbeError::LoginFailed(error.failure))
+            WireError::AuthenticationFailed { error, .. } => {
+                Cause::Other(ProbeError::AuthenticationFailed(error.failure))
             }
             WireError::Unsupported { .. }
             | WireError::Unsendable { .. }

@@ -21,12 +21,12 @@ mod groups;
 mod leader_epochs;
 mod link;
 mod log_dirs;
-mod login;
 mod metadata;
 mod offsets;
 mod quorum;
 pub mod reader;
 mod reassignments;
+mod sasl;
 mod security;
 mod tls;
 mod token;
@@ -54,14 +54,14 @@ pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};
 pub use fetch::{ReplicaEpochEnd, ReplicaTransactions};
 pub use groups::{Commits, GroupProtocol, ListedGroup, Members, PerGroup};
 pub use log_dirs::{HostedReplica, LogDir};
-pub use login::salt_password;
 pub use metadata::{BrokerNode, MetadataView, PartitionView, TopicFilter, TopicView};
 pub use offsets::{EndOffset, FoundRecord, LogPoint, ReplicaSide};
 pub use quorum::{Quorum, QuorumNode, QuorumReplica};
 pub use reader::Malformed;
 pub use reassignments::{Order, Reassigning, millis, topic_name};
+pub use sasl::salt_password;
 pub use security::{
-    HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions,
+    AuthenticationError, HostNameCheck, Reword, SaslOptions, Security, SecurityOptions, TlsOptions,
 };
 pub use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;

@@ -180,7 +180,7 @@ pub struct TopicSettings {
     pub min_isr: BTreeMap<TopicId, u16>,
 }
 
-/// Returns whether an error code means that a permission or a login is missing.
+/// Returns whether an error code means that a permission or authentication is missing.
 pub fn is_denial(code: ResponseError) -> bool {
     matches!(
         code,

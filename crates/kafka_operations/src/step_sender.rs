@@ -696,7 +696,7 @@ impl<N: Network> StepSender<N> {
             | Cause::NoResponse(_)
             | Cause::Closed
             | Cause::Other(ProbeError::ClosedEarly | ProbeError::NoRoute) => Ok(()),
-            // The broker has responded, for example by refusing the login, or this node has a
+            // The broker has responded, for example by refusing authentication, or this node has a
             // problem of its own (invariant 5).
             Cause::Kafka(_) | Cause::Other(_) => Err(ApplyError::MayBeAlive(error.message)),
         }

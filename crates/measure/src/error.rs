@@ -14,7 +14,8 @@ pub enum MeasureError {
     #[error("cannot start a client ({0}): correct its settings")]
     Client(String),
     #[error(
-        "cannot connect to Kafka ({0}): check the addresses, and the settings for TLS and the login"
+        "cannot connect to Kafka ({0}): check the addresses, and the settings for TLS and \
+         authentication"
     )]
     Unreachable(String),
     #[error("the topic {0} does not exist, or this user may not describe it")]

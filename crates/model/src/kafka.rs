@@ -1,8 +1,8 @@
-//! A Kafka cluster: its metadata, logins, ACLs, throttles and timeouts.
+//! A Kafka cluster: its metadata, authentication, ACLs, throttles and timeouts.
 
 pub mod acl;
+pub mod authentication;
 pub mod hidden;
-pub mod login;
 pub mod lost_records;
 pub mod metadata;
 pub mod per_partition;

@@ -12,7 +12,7 @@ use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::replication::TightThrottle;
-use tanist_model::kafka::login::CertificateExpiry;
+use tanist_model::kafka::authentication::CertificateExpiry;
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Topic};
 use tanist_model::operator::query::{FailureTarget, Traffic};
 use tanist_model::settings::topic::CLEANUP_POLICY;

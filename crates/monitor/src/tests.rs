@@ -20,7 +20,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
     Fact, LogDirState, LogEndOffset, Observation, ProbeError, ProbeKind, QuorumReading,
 };
-use tanist_model::kafka::login::CertificateExpiry;
+use tanist_model::kafka::authentication::CertificateExpiry;
 use tanist_model::kafka::metadata::OngoingReassignment;
 use tanist_model::operator::query::Traffic;
 use tanist_text::render::{Style, answer};

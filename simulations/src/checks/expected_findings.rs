@@ -2,9 +2,9 @@
 //! healthy for a while. The deadline is multiplied by one plus the worst local health score,
 //! because an overloaded node is slow.
 //!
-//! Some faults have no entry. A broker that refuses logins, throttles clients or limits connections
-//! is healthy, and gray failures show only in the clients' traffic. Tanist misses a broker that it
-//! reaches while clients do not.
+//! Some faults have no entry. A broker that refuses authentication, throttles clients or limits
+//! connections is healthy, and gray failures show only in the clients' traffic. Tanist misses a
+//! broker that it reaches while clients do not.
 
 use std::time::Duration;
 

@@ -35,7 +35,7 @@ enum Quirk {
     None,
     /// The addresses of all brokers lead to b1.
     OnlyB1Responds,
-    B2RefusesLogins,
+    B2RefusesAuthentication,
     HidesBrokerSettings,
     /// Every broker responds to this request with this error.
     Fails(ApiKey, ResponseError),
@@ -115,7 +115,7 @@ fn response_to(
     match key {
         ApiKey::ApiVersions => all_versions(),
         ApiKey::SaslHandshake => encode(request, &SaslHandshakeResponse::default()),
-        ApiKey::SaslAuthenticate if quirk == Quirk::B2RefusesLogins && id == 2 => {
+        ApiKey::SaslAuthenticate if quirk == Quirk::B2RefusesAuthentication && id == 2 => {
             let refusal = SaslAuthenticateResponse::default()
                 .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                 .with_error_message(Some(StrBytes::from_static_str("Unknown key")));
@@ -251,11 +251,11 @@ async fn one_broker_behind_all_addresses_is_named() {
 }
 
 #[tokio::test]
-async fn login_that_one_broker_refuses_shows_its_reason() {
-    let (report, status) = doctor(Quirk::B2RefusesLogins, Mode::Auto).await;
+async fn authentication_that_one_broker_refuses_shows_its_reason() {
+    let (report, status) = doctor(Quirk::B2RefusesAuthentication, Mode::Auto).await;
     let present = [
         "b2 at 127.0.0.1:",
-        "refuses a login that another broker accepts (Unknown key)",
+        "refuses credentials that another broker accepts (Unknown key)",
     ];
     check_report(
         &report,

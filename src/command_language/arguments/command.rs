@@ -29,7 +29,7 @@ pub struct WatchClusterArguments {
     /// Addresses of brokers, as in Kafka's own tools
     #[arg(long, value_name = "HOST:PORT")]
     pub bootstrap_server: Option<String>,
-    /// Properties with the login, as in Kafka's own tools
+    /// Properties with the credentials, as in Kafka's own tools
     #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
     pub command_config: Option<PathBuf>,
     /// Accept visitors at this address of the machine; 0.0.0.0 means all of them
@@ -155,7 +155,7 @@ pub enum ExistingFiles {
     Replace,
 }
 
-/// Where `tanist doctor` finds the addresses and the login of a Kafka cluster.
+/// Where `tanist doctor` finds the addresses and the credentials of a Kafka cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KafkaSource {
     /// The settings file of a node.

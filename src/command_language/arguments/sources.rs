@@ -13,7 +13,7 @@ pub(in crate::command_language) struct ClusterArguments {
     /// Addresses of brokers, as in Kafka's own tools
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["config", "server"])]
     bootstrap_server: Option<String>,
-    /// Properties with the login, as in Kafka's own tools
+    /// Properties with the credentials, as in Kafka's own tools
     #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
     command_config: Option<PathBuf>,
 }

@@ -1,22 +1,22 @@
-//! Gives `tanist-measure` the TLS settings and the login of a `client.properties` in the form of
-//! librdkafka, which reads neither Java's key stores nor `sasl.jaas.config`.
+//! Gives `tanist-measure` the TLS settings and the credentials of a `client.properties` in the form
+//! of librdkafka, which reads neither Java's key stores nor `sasl.jaas.config`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 
 use super::{Import, ImportError, Sources, read_values};
 
 /// The properties of a client. They contain secrets.
 pub struct ClientProperties {
-    /// Settings of librdkafka for TLS and the login. They name no files.
+    /// Settings of librdkafka for TLS and SASL. They name no files.
     pub security: BTreeMap<String, String>,
     /// The remaining properties, as the file has them.
     pub others: BTreeMap<String, String>,
 }
 
-/// Converts the properties for TLS and the login. Writes no file.
+/// Converts the properties for TLS and SASL. Writes no file.
 pub fn for_librdkafka(
     content: &[u8],
     sources: &Sources<'_>,
@@ -25,8 +25,8 @@ pub fn for_librdkafka(
     let mut import = Import::new(values, sources, Path::new(""));
     let listener = import.security();
     if listener.sasl_mechanism == Some(SaslMechanism::OauthBearer) {
-        let problem = "tanist-measure does not support OAUTHBEARER: log in with SCRAM, PLAIN or a \
-                       certificate";
+        let problem = "tanist-measure does not support OAUTHBEARER: authenticate with SCRAM, PLAIN \
+                       or a certificate";
         import.problems = vec![problem.to_owned()];
     }
     if !import.problems.is_empty() {

@@ -64,7 +64,7 @@ fn refused(text: &str, words: &str) {
 }
 
 #[test]
-fn scram_login_becomes_settings_and_files() {
+fn scram_credentials_become_settings_and_files() {
     let imported = run(SCRAM).unwrap();
     assert_eq!(imported.settings, SCRAM_SETTINGS);
     assert_eq!(content(&imported, "kafka.password"), "top-secret");
@@ -143,10 +143,10 @@ fn certificate_on_one_line_is_accepted() {
 
 #[test]
 fn references_are_replaced_by_their_values() {
-    let login =
+    let credentials =
         "sasl.username=${env:KAFKA_USER}\nsasl.password=${file:secrets.properties:password}\n";
     let imported = run(&format!(
-        "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n{login}"
+        "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n{credentials}"
     ))
     .unwrap();
     assert!(
@@ -185,20 +185,20 @@ fn oauth_client_is_imported() {
 
 #[test]
 fn values_that_would_be_cut_or_changed_are_refused() {
-    let login =
+    let refused_with_sasl =
         |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
     let jaas = "sasl.jaas.config=a.PlainLoginModule required username=u password=a;b;";
-    login(
+    refused_with_sasl(
         &format!("sasl.mechanism=PLAIN\n{jaas}"),
         "after \"password\"",
     );
-    login(
+    refused_with_sasl(
         "sasl.mechanism=PLAIN\nsasl.username=u\nsasl.password=p\u{fc}",
         "line 4 contains a letter",
     );
 
     let url = "sasl.oauthbearer.token.endpoint.url=https://a/b";
-    login(
+    refused_with_sasl(
         &format!("sasl.mechanism=OAUTHBEARER\n{url}\nsasl.oauthbearer.extensions=a=1,b"),
         "NAME=VALUE",
     );
@@ -216,7 +216,7 @@ fn values_that_would_be_cut_or_changed_are_refused() {
 }
 
 #[test]
-fn unsupported_logins_are_explained() {
+fn unsupported_authentication_is_explained() {
     let check =
         |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
     check("", "Kerberos");

@@ -117,7 +117,7 @@ impl MonitoringPages {
                 )
             });
 
-            let logins = handler.kafka.login_problems();
+            let authentication = handler.kafka.authentication_problems();
             let groups = handler.groups.borrow().clone();
             let reviews = handler
                 .reviewer
@@ -129,7 +129,7 @@ impl MonitoringPages {
                 stored_record: stored.map(|head| head.index),
                 status,
                 cluster,
-                logins,
+                authentication,
                 version: env!("CARGO_PKG_VERSION"),
                 dropped_log_lines: log_queue::dropped_lines(),
                 kafka_requests: handler.kafka.connect.traffic.requests(),

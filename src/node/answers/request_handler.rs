@@ -519,13 +519,13 @@ impl RequestHandler {
         let impacts = self.leaders_impacts(request, &view).await;
         self.monitor
             .with(|monitor| monitor.complete_status(&mut view, impacts, self.clock.now()));
-        let logins = self.kafka.login_problems();
-        if let Some(reason) = logins.broken_certificate_files {
+        let authentication = self.kafka.authentication_problems();
+        if let Some(reason) = authentication.broken_certificate_files {
             view.problems.push(format!(
                 "This node's certificate files are broken. {reason} Good files need no restart."
             ));
         }
-        view.problems.extend(logins.failures);
+        view.problems.extend(authentication.failures);
         view.problems.extend(self.history_reader.problems().await);
         if view
             .unavailable_probes

@@ -28,7 +28,7 @@ pub(crate) struct PermissionProblem {
 /// Asks one broker after the other whether it would accept this node's changes, until one responds.
 async fn query(kafka: &KafkaAccess) -> PermissionReply {
     let mut last_error = "the settings name none".to_owned();
-    let mut login_failed = false;
+    let mut authentication_failed = false;
     for endpoint in &kafka.brokers {
         let response = async {
             let connection = Connection::open(endpoint, &kafka.connect).await?;
@@ -36,13 +36,13 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
         };
         match response.await {
             Ok(allowed) => return PermissionReply::Known(allowed.body),
-            Err(WireError::LoginFailed { .. }) => login_failed = true,
+            Err(WireError::AuthenticationFailed { .. }) => authentication_failed = true,
             Err(error) => last_error = error.to_string(),
         }
     }
 
-    if login_failed {
-        PermissionReply::LoginFailed
+    if authentication_failed {
+        PermissionReply::AuthenticationFailed
     } else {
         PermissionReply::NoResponse(last_error)
     }
@@ -51,7 +51,7 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum PermissionReply {
     Known(Allowed),
-    LoginFailed,
+    AuthenticationFailed,
     /// No response. Contains the last error.
     NoResponse(String),
 }
@@ -81,7 +81,7 @@ impl PermissionReply {
                 "This node's permissions in Kafka are not known yet: no broker of \
                  kafka.bootstrap.servers responds ({error})."
             ),
-            // `tanist status` already names the problem with the login.
+            // `tanist status` already names the problem with authentication.
             _ => return None,
         };
 
@@ -95,7 +95,7 @@ impl PermissionReply {
             Self::Known(allowed) => {
                 allowed.may(Operation::Describe) && !allowed.may(Operation::Alter)
             }
-            Self::LoginFailed | Self::NoResponse(_) => false,
+            Self::AuthenticationFailed | Self::NoResponse(_) => false,
         }
     }
 }
@@ -115,7 +115,7 @@ pub(crate) async fn check_permissions(
         let reply = query(&kafka).await;
         let responded = !matches!(
             reply,
-            PermissionReply::NoResponse(_) | PermissionReply::LoginFailed
+            PermissionReply::NoResponse(_) | PermissionReply::AuthenticationFailed
         );
 
         // If Kafka does not respond this time, the last response still counts. The probe reports

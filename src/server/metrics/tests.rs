@@ -213,15 +213,15 @@ fn metrics(silence: Duration) -> Metrics {
         .map(|id| (BrokerId(id), (format!("kafka-{id}"), 9092)))
         .into();
     let expiring = "The certificate of kafka-1:9093 expires soon.".to_owned();
-    let logins = LoginProblems {
+    let authentication = AuthenticationProblems {
         expiring_certificates: vec![expiring],
-        ..LoginProblems::default()
+        ..AuthenticationProblems::default()
     };
 
     Metrics {
         status,
         cluster,
-        logins,
+        authentication,
         version: "1.2.3",
         dropped_log_lines: 5,
         kafka_requests: [("ListOffsets".to_owned(), 12)].into(),

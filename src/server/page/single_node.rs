@@ -38,7 +38,7 @@ pub(super) fn next_steps(site: &Site) -> Markup {
         .get("kafka.bootstrap.servers")
         .map(String::as_str)
         .unwrap_or_default();
-    let has_login = site
+    let has_security_settings = site
         .options
         .settings
         .get("kafka.brokers_security.protocol")
@@ -62,9 +62,9 @@ pub(super) fn next_steps(site: &Site) -> Markup {
                         "One node keeps the history, sends alerts, and records what it would \
                          have done. Install the package, and write " code { (SETTINGS_FILE) } ":" }
                     pre.text { "node.id = 1\npeers = []\nkafka.bootstrap.servers = " (servers) }
-                    @if has_login {
+                    @if has_security_settings {
                         p {
-                            "Add the login that this command prints: "
+                            "Add the security settings that this command prints: "
                             code {
                                 "sudo tanist config import client.properties --secrets /etc/tanist"
                             }

@@ -146,7 +146,7 @@ impl Node {
             pause_file: mpsc::channel(1).1,
             history_rebuilt: mpsc::channel(1).1,
             audit_report: watch::Sender::default().subscribe(),
-            login_problems: mpsc::channel(1).1,
+            authentication_problems: mpsc::channel(1).1,
             group_summaries: mpsc::channel(1).1,
             refusals: mpsc::channel(1).1,
             planned: mpsc::channel(1).1,

@@ -16,7 +16,7 @@ use tanist_kafka_client::wire::{
 };
 use tanist_model::basics::ids::BrokerEpoch;
 use tanist_model::change::plan::TopicToCreate;
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 
 /// A controller needs up to 0.6 s for a request that changes 2,000 partitions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -89,7 +89,7 @@ impl Cluster {
         cluster
             .await_all_brokers_listed(deadline.saturating_duration_since(clock::now()))
             .await?;
-        if !cluster.options.logins.is_empty() {
+        if !cluster.options.authentications.is_empty() {
             cluster.create_user().await?;
         }
 

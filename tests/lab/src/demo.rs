@@ -24,7 +24,7 @@ pub struct DemoArgs {
     /// Ask a small language model to review the plans
     #[arg(long, value_enum, default_value_t = Llm::On)]
     llm: Llm,
-    /// Let Tanist log in to Kafka over TLS with SCRAM
+    /// Let Tanist authenticate to Kafka over TLS with SCRAM
     #[arg(long)]
     secure: bool,
     /// Use this tanist program instead of the one next to tanist-lab

@@ -60,7 +60,7 @@ pub use haproxy::HaproxyOptions;
 pub use hosts::{Host, Site};
 pub use model_server::ModelServer;
 pub use options::{
-    Authorization, ClusterOptions, DiskKind, KafkaTimeouts, KraftMode, Login, NetworkKind,
+    Authentication, Authorization, ClusterOptions, DiskKind, KafkaTimeouts, KraftMode, NetworkKind,
 };
 pub use requests::LabRequests;
 pub use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};

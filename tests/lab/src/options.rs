@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use crate::{HaproxyOptions, Host, LabError, NodeId};
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 
 /// The newest release that the benchmarks cover.
 pub const KAFKA_DEFAULT: &str = "4.4.0";
@@ -24,9 +24,10 @@ pub struct ClusterOptions {
     pub haproxy: Option<HaproxyOptions>,
     pub timeouts: KafkaTimeouts,
     pub authorization: Authorization,
-    /// How Tanist's nodes log in at their listeners. Nodes that are missing here use plain text.
-    pub logins: BTreeMap<NodeId, Login>,
-    /// Where nodes that log in with OAUTHBEARER get their tokens.
+    /// How Tanist's nodes authenticate to their listeners. Nodes that are missing here use plain
+    /// text.
+    pub authentications: BTreeMap<NodeId, Authentication>,
+    /// Where nodes that authenticate with OAUTHBEARER get their tokens.
     pub token_url: Option<String>,
     /// The number of log directories of each node.
     pub log_directories: usize,
@@ -50,7 +51,7 @@ impl Default for ClusterOptions {
             haproxy: None,
             timeouts: KafkaTimeouts::Stock,
             authorization: Authorization::Disabled,
-            logins: BTreeMap::new(),
+            authentications: BTreeMap::new(),
             token_url: None,
             log_directories: 1,
             settings: Vec::new(),
@@ -62,9 +63,9 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// Returns how this Tanist node logs in. The default is plain text.
-    pub fn login(&self, node: NodeId) -> Login {
-        self.logins.get(&node).copied().unwrap_or_default()
+    /// Returns how this Tanist node authenticates. The default is plain text.
+    pub fn authentication(&self, node: NodeId) -> Authentication {
+        self.authentications.get(&node).copied().unwrap_or_default()
     }
 
     /// Returns the default cluster with the shorter times of [`KafkaTimeouts::Tuned`].
@@ -181,9 +182,9 @@ pub enum Authorization {
     Acls,
 }
 
-/// How a Tanist node logs in to the brokers.
+/// How a Tanist node authenticates to the brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Login {
+pub enum Authentication {
     /// The listener uses plain text.
     #[default]
     None,

@@ -33,7 +33,7 @@ use tanist_kafka_client::wire::{
     Api, Connection, Decoded, Malformed, Response, ResponseError, TopicPartition, WireError,
     millis, salt_password, topic_name,
 };
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 use tanist_platform::clock;
 
 /// The fixed ID that Kafka gives to `__cluster_metadata`.

@@ -1,4 +1,4 @@
-//! Certificates and passwords for clusters whose listeners need a login.
+//! Certificates and passwords for clusters whose listeners need authentication.
 //!
 //! All files are in one folder: `ca.crt`, `kafka.pem` for the brokers, and `tanist.crt`,
 //! `tanist.key` and `tanist.password` for Tanist's nodes.
@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
-use crate::options::Login;
+use crate::options::Authentication;
 use crate::{LabError, Listener};
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 
 /// The user of Tanist's nodes in Kafka.
 pub const USER: &str = "tanist";
@@ -108,12 +108,12 @@ fn failed(error: rcgen::Error) -> LabError {
     LabError::Usage(format!("cannot make a certificate: {error}"))
 }
 
-/// Returns Kafka's protocol for this login.
-pub(crate) fn protocol(login: Login) -> &'static str {
-    match login {
-        Login::None => "PLAINTEXT",
-        Login::Certificate => "SSL",
-        Login::Sasl(_) => "SASL_SSL",
+/// Returns Kafka's protocol for this kind of authentication.
+pub(crate) fn protocol(authentication: Authentication) -> &'static str {
+    match authentication {
+        Authentication::None => "PLAINTEXT",
+        Authentication::Certificate => "SSL",
+        Authentication::Sasl(_) => "SASL_SSL",
     }
 }
 
@@ -123,9 +123,9 @@ pub(crate) fn protocol(login: Login) -> &'static str {
 pub(crate) fn listener_settings(
     secrets: &Secrets,
     listener: Listener,
-    login: Login,
+    authentication: Authentication,
 ) -> Vec<String> {
-    if login == Login::None {
+    if authentication == Authentication::None {
         return Vec::new();
     }
 
@@ -143,7 +143,7 @@ pub(crate) fn listener_settings(
         ),
     ];
 
-    if login == Login::Certificate {
+    if authentication == Authentication::Certificate {
         settings.push("ssl.client.auth=required".to_owned());
     } else {
         settings.push(
@@ -173,22 +173,26 @@ pub(crate) fn listener_settings(
         .collect()
 }
 
-/// Returns the settings of a Tanist node that describe this login.
-pub(crate) fn tanist_settings(secrets: &Secrets, login: Login, token_url: Option<&str>) -> String {
+/// Returns the settings of a Tanist node that describe this kind of authentication.
+pub(crate) fn tanist_settings(
+    secrets: &Secrets,
+    authentication: Authentication,
+    token_url: Option<&str>,
+) -> String {
     let mut text = String::new();
     let mut line = |key: &str, value: &str| {
         let _ = writeln!(text, "kafka.brokers_security.{key} = {value:?}");
     };
     let path = |name: &str| secrets.path(name).display().to_string();
-    line("protocol", protocol(login));
-    match login {
-        Login::None => {}
-        Login::Certificate => {
+    line("protocol", protocol(authentication));
+    match authentication {
+        Authentication::None => {}
+        Authentication::Certificate => {
             line("tls.ca", &path("ca.crt"));
             line("tls.cert", &path("tanist.crt"));
             line("tls.key", &path("tanist.key"));
         }
-        Login::Sasl(mechanism) => {
+        Authentication::Sasl(mechanism) => {
             line("tls.ca", &path("ca.crt"));
             line("sasl.mechanism", mechanism.name());
             line("sasl.user", USER);

@@ -118,7 +118,7 @@ pub(crate) fn properties(
             lines.extend(secrets::listener_settings(
                 secrets,
                 Listener::Tanist(node),
-                options.login(node),
+                options.authentication(node),
             ));
         }
     }
@@ -184,7 +184,7 @@ fn security_protocols(options: &ClusterOptions) -> String {
         .collect();
 
     for node in TANIST_NODES {
-        let protocol = secrets::protocol(options.login(node));
+        let protocol = secrets::protocol(options.authentication(node));
         protocols.push(format!(
             "{}:{protocol}",
             client_listener_name(Listener::Tanist(node))

@@ -572,11 +572,11 @@ fn settings(
         "kafka.bootstrap.servers = \"{}\"",
         list(cluster.bootstrap(listener))
     );
-    let login = cluster.options().login(NodeId(id.into()));
+    let authentication = cluster.options().authentication(NodeId(id.into()));
     let token_url = cluster.options().token_url.as_deref();
     text.push_str(&secrets::tanist_settings(
         cluster.secrets(),
-        login,
+        authentication,
         token_url,
     ));
 

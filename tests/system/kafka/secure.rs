@@ -1,5 +1,5 @@
-//! Logs in to a real cluster in every supported way. The brokers limit each session to 5 s, and
-//! certificates and passwords change while the nodes run.
+//! Authenticates to a real cluster in every supported way. The brokers limit each session to 5 s,
+//! and certificates and passwords change while the nodes run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -13,10 +13,10 @@ use tanist_kafka_client::wire::{
 };
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{
-    Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, Login, NodeId,
-    TopicPlan, secrets,
+    Authentication, Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener,
+    NodeId, TopicPlan, secrets,
 };
-use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
+use tanist_model::kafka::authentication::{AuthenticationFailure, SaslMechanism};
 use tanist_platform::clock;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::task::JoinHandle;
@@ -42,19 +42,19 @@ const NEW_PASSWORD: &str = "a new one";
 /// How long the tokens of the identity provider are valid.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(12);
 
-/// Each node has another kind of login, and sessions last 5 s.
+/// Each node has another kind of authentication, and sessions last 5 s.
 async fn start_secure_cluster(token_url: &str) -> Cluster {
-    let logins = BTreeMap::from([
-        (SCRAM, Login::Sasl(SaslMechanism::ScramSha512)),
-        (CERTIFICATE, Login::Certificate),
-        (TOKEN, Login::Sasl(SaslMechanism::OauthBearer)),
+    let authentications = BTreeMap::from([
+        (SCRAM, Authentication::Sasl(SaslMechanism::ScramSha512)),
+        (CERTIFICATE, Authentication::Certificate),
+        (TOKEN, Authentication::Sasl(SaslMechanism::OauthBearer)),
     ]);
     let options = ClusterOptions {
         kraft_mode: KraftMode::Combined,
-        logins,
+        authentications,
         token_url: Some(token_url.to_owned()),
         authorization: Authorization::Acls,
-        // The brokers, which have no login of their own, keep their permissions.
+        // The brokers, which do not authenticate, keep their permissions.
         settings: [
             "connections.max.reauth.ms=5000",
             "super.users=User:ANONYMOUS",
@@ -69,19 +69,19 @@ async fn start_secure_cluster(token_url: &str) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
-async fn each_kind_of_login_works_and_mistakes_are_explained() {
+async fn each_way_to_authenticate_works_and_mistakes_are_explained() {
     let _turn = alone::alone();
     let (token_url, _identity_provider) = start_identity_provider(0).await;
     let cluster = start_secure_cluster(&token_url).await;
     every_mechanism_works(&cluster).await;
     wrong_settings_are_explained(&cluster).await;
-    imported_client_properties_log_in(&cluster);
-    measurement_logs_in_and_shows_no_secret(&cluster).await;
+    imported_client_properties_authenticate(&cluster);
+    measurement_authenticates_and_shows_no_secret(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-async fn logins_survive_short_sessions_and_changed_secrets() {
+async fn authentication_survives_short_sessions_and_changed_secrets() {
     let _turn = alone::alone();
     let (token_url, identity_provider) = start_identity_provider(0).await;
     let cluster = start_secure_cluster(&token_url).await;
@@ -214,7 +214,7 @@ async fn connect(
     };
     let connection = Connection::open(peer, &options).await?;
 
-    // A listener with SASL responds to the first request without a login.
+    // A listener with SASL responds to the first request without authentication.
     connection
         .metadata(TopicFilter::Brokers, PATIENCE)
         .await
@@ -273,40 +273,50 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
             &with_sasl,
             Some(tls(cluster)),
             Some(wrong(SaslMechanism::ScramSha512)),
-            Some(LoginFailure::CredentialsRefused),
+            Some(AuthenticationFailure::CredentialsRefused),
         ),
         (
             &with_sasl,
             Some(tls(cluster)),
             Some(wrong(SaslMechanism::Plain)),
-            Some(LoginFailure::CredentialsRefused),
+            Some(AuthenticationFailure::CredentialsRefused),
         ),
         (
             &with_sasl,
             Some(public),
             Some(scram()),
-            Some(LoginFailure::UnknownAuthority),
+            Some(AuthenticationFailure::UnknownAuthority),
         ),
         (
             &with_certificate,
             Some(tls(cluster)),
             None,
-            Some(LoginFailure::ClientCertificateRefused),
+            Some(AuthenticationFailure::ClientCertificateRefused),
         ),
         (
             &with_certificate,
             Some(certified),
             Some(scram()),
-            Some(LoginFailure::NoSasl),
+            Some(AuthenticationFailure::NoSasl),
         ),
-        (&plain, None, Some(scram()), Some(LoginFailure::NoSasl)),
+        (
+            &plain,
+            None,
+            Some(scram()),
+            Some(AuthenticationFailure::NoSasl),
+        ),
         (
             &with_sasl,
             Some(tls(cluster)),
             None,
-            Some(LoginFailure::SaslRequired),
+            Some(AuthenticationFailure::SaslRequired),
         ),
-        (&with_sasl, None, None, Some(LoginFailure::TlsRequired)),
+        (
+            &with_sasl,
+            None,
+            None,
+            Some(AuthenticationFailure::TlsRequired),
+        ),
         (&plain, Some(tls(cluster)), None, None),
     ];
 
@@ -319,7 +329,7 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
         let result = connect(peer, tls, sasl).await;
         let error = result.map(drop).expect_err(&case);
         println!("{case}: {error}");
-        let failure = if let WireError::LoginFailed { error, .. } = &error {
+        let failure = if let WireError::AuthenticationFailed { error, .. } = &error {
             Some(error.failure)
         } else {
             None
@@ -357,7 +367,7 @@ fn client_properties(cluster: &Cluster) -> String {
 }
 
 /// `tanist-measure` must connect with TLS and SCRAM, given the file of a Java client.
-async fn measurement_logs_in_and_shows_no_secret(cluster: &Cluster) {
+async fn measurement_authenticates_and_shows_no_secret(cluster: &Cluster) {
     let topic = TopicPlan::spread("measured", 1, &cluster.brokers());
     cluster.create_topic(&topic).await.unwrap();
     let file = cluster.secrets().path("client.properties");
@@ -374,7 +384,7 @@ async fn measurement_logs_in_and_shows_no_secret(cluster: &Cluster) {
         "{text}"
     );
 
-    // librdkafka tries a refused login again until the timeout.
+    // librdkafka tries a refused authentication again until the timeout.
     if cfg!(feature = "soak") {
         let wrong = client_properties(cluster).replace("lab, secret", "hunter2");
         std::fs::write(&file, wrong).unwrap();
@@ -453,7 +463,7 @@ async fn watch_names_the_property_of_a_revoked_password() {
 
 /// What `tanist config import` prints for the file of a Java client must be enough for
 /// `tanist doctor`.
-fn imported_client_properties_log_in(cluster: &Cluster) {
+fn imported_client_properties_authenticate(cluster: &Cluster) {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let peer = address(cluster, Listener::Tanist(SCRAM));
@@ -572,7 +582,7 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
     );
 }
 
-fn login_failed(status: &Value, id: u8, failure: &str) -> bool {
+fn authentication_failed(status: &Value, id: u8, failure: &str) -> bool {
     let expected = serde_json::json!({ "unknown": { "login_failed": failure } });
     let all = reachability(status, id);
     all.len() == 3 && all.iter().all(|state| **state == expected)
@@ -583,13 +593,13 @@ async fn changed_password_is_used(cluster: &Cluster, trio: &Trio) {
         .set_password(SaslMechanism::ScramSha512, None)
         .await
         .unwrap();
-    let revoked = |status: &Value| login_failed(status, 1, "credentials_refused");
+    let revoked = |status: &Value| authentication_failed(status, 1, "credentials_refused");
     let status = await_status(trio, 1, "notice the revoked password", revoked).await;
     println!("{:#}", status["problems"]);
     assert_eq!(
         status["incidents"],
         serde_json::json!([]),
-        "a refused login is not a failed broker: {status:#}"
+        "a refused authentication is not a failed broker: {status:#}"
     );
 
     assert!(
@@ -629,7 +639,7 @@ async fn renewed_certificate_is_used(cluster: &Cluster, trio: &Trio) {
     assert_eq!(
         status["incidents"],
         serde_json::json!([]),
-        "a refused login is not a failed broker: {status:#}"
+        "a refused authentication is not a failed broker: {status:#}"
     );
 
     cluster.secrets().renew_client_certificate(None).unwrap();
@@ -647,7 +657,7 @@ async fn stopped_identity_provider_is_not_a_failure(
     provider.abort();
     let stopped_at = clock::now();
     let status = await_status(trio, 3, "run out of tokens", |status| {
-        login_failed(status, 3, "no_token")
+        authentication_failed(status, 3, "no_token")
     })
     .await;
     println!(
@@ -788,10 +798,12 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
 async fn printed_acls_are_enough_for_a_failover() {
     let _turn = alone::alone();
     for &kafka in ACL_RELEASES {
-        let login = Login::Sasl(SaslMechanism::ScramSha512);
+        let authentication = Authentication::Sasl(SaslMechanism::ScramSha512);
         let cluster = Cluster::start(ClusterOptions {
             kafka: kafka.to_owned(),
-            logins: NODE_IDS.map(|id| (NodeId(id.into()), login)).into(),
+            authentications: NODE_IDS
+                .map(|id| (NodeId(id.into()), authentication))
+                .into(),
             authorization: Authorization::Acls,
             settings: [
                 "allow.everyone.if.no.acl.found=false",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::brokers::{
     connection_problem, is_still_slow_follower, outage_problem, pause_problems, recovered_problems,
-    refused_login_problem, repeated_failure_problems, slow_broker_problem,
+    refused_authentication_problem, repeated_failure_problems, slow_broker_problem,
 };
 use super::changes::{
     broken_rules, changes_with_loss, failbacks_with_loss, harmful_changes, held_changes,
@@ -18,8 +18,10 @@ use super::partitions::{
     add_those_that_need_all_replicas, broker_lost_replicas_problem, cluster_problem, lacks_only,
     lost_records_problem, lost_replicas_problem, responsible_alert, spare_replica_problem,
 };
-use super::problem::{AlertProblem, LOGIN, Outages, Situation, has_login_failures};
-use super::tanist::{login_problems, tanist_problems};
+use super::problem::{
+    AUTHENTICATION, AlertProblem, Outages, Situation, has_authentication_failures,
+};
+use super::tanist::{authentication_problems, tanist_problems};
 use crate::state::Incident;
 use tanist_failover::timing::PERSISTENT_AFTER;
 use tanist_model::answer::impact::Availability;
@@ -79,11 +81,11 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec
     let outages = outages_outside_maintenance(situation);
     for (alert, incidents) in &outages {
         let affected = affected.get(alert).map(Vec::as_slice).unwrap_or_default();
-        // The alert about logins says what to do.
+        // The alert about authentication says what to do.
         if affected.is_empty()
             && incidents
                 .iter()
-                .all(|(_, incident)| is_explained_by_logins(incident, situation))
+                .all(|(_, incident)| is_explained_by_authentication(incident, situation))
         {
             continue;
         }
@@ -123,10 +125,11 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec
     problems.extend(tanist_problems(situation));
 
     // If clients cannot connect either, that alert contains the reasons.
-    let refusal = refused_login_problem(situation);
+    let refusal = refused_authentication_problem(situation);
     let concerns_clients = connections.is_some() || refusal.is_some();
     problems.extend(
-        login_problems(situation).filter(|problem| !concerns_clients || problem.key != LOGIN),
+        authentication_problems(situation)
+            .filter(|problem| !concerns_clients || problem.key != AUTHENTICATION),
     );
     problems.extend(refusal);
     problems.extend(connections);
@@ -191,14 +194,14 @@ fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {
     outages
 }
 
-/// Returns whether the alert about logins covers all errors of an incident.
-fn is_explained_by_logins(incident: &Incident, situation: Situation<'_>) -> bool {
+/// Returns whether the alert about authentication covers all errors of an incident.
+fn is_explained_by_authentication(incident: &Incident, situation: Situation<'_>) -> bool {
     let errors = &incident.symptoms.probe_errors;
     !errors.is_empty()
         && errors
             .iter()
-            .all(|error| matches!(error, ProbeError::LoginFailed(_)))
-        && has_login_failures(situation)
+            .all(|error| matches!(error, ProbeError::AuthenticationFailed(_)))
+        && has_authentication_failures(situation)
 }
 
 /// Describes that the trio has no leader, from the view of the nodes that reach each other.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::log_dirs::full_disk;
 use super::partitions::{affected_partitions, stopped_in_other_alerts};
 use super::problem::{
-    AlertProblem, KAFKA_CONTROLLERS, LOGIN, OUT_OF_SYNC_MAX, Outages, PLANNED_UNDER_MIN_ISR_MAX,
-    REPORTED_AFTER, Situation,
+    AUTHENTICATION, AlertProblem, KAFKA_CONTROLLERS, OUT_OF_SYNC_MAX, Outages,
+    PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
 };
 use crate::broker_views::fenced_but_running;
 use crate::state::{Incident, State};
@@ -19,7 +19,7 @@ use tanist_failover::policy::Policy;
 use tanist_failover::timing::{
     DOWN_MAX, FENCED_WITHIN, PAST_EVENT_SHOWN_FOR, PERSISTENT_AFTER, SHUT_DOWN_MAX,
 };
-use tanist_failover::votes::{is_slower_than_most, login_failure};
+use tanist_failover::votes::{authentication_failure, is_slower_than_most};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
@@ -32,7 +32,7 @@ use tanist_model::failover::plan::{Origin, Purpose};
 use tanist_model::failover::replication::{ElectionObstacle, TightThrottle};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_model::kafka::lost_records::brokers_with_lost_records;
 use tanist_model::kafka::metadata::{ClusterMetadata, OngoingReassignment, PartitionSet};
 use tanist_model::settings::alert_level::AlertLevel;
@@ -42,7 +42,7 @@ use tanist_observe::readings::Readings;
 use tanist_observe::tight_throttles::{throttle_after_election, throttle_in_outage};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response,
-    controllers_down, keeps_failing, logins_refused, new_connections_fail, outage, pauses,
+    authentication_refused, controllers_down, keeps_failing, new_connections_fail, outage, pauses,
     recovered, slow_brokers,
 };
 
@@ -59,7 +59,7 @@ const FAILURES_MAX: usize = 2;
 /// How long brokers may respond or replicate slowly. A burst of requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
 
-/// The sessions of clients can end before a node logs in again. Writes that have stopped even
+/// The sessions of clients can end before a node reauthenticates. Writes that have stopped even
 /// earlier have another reason.
 const REFUSAL_NOTICED_WITHIN: Duration = Duration::from_mins(5);
 
@@ -1029,10 +1029,10 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
         && brokers
             .filter(|broker| !failing.contains_key(broker))
             .all(|broker| health.of(broker).contact == Contact::Unreachable);
-    let login_failures = reports
+    let authentication_failures = reports
         .values()
-        .flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
-    let text = new_connections_fail(&failing, concerns_all, login_failures.collect());
+        .flat_map(|(_, report)| report.authentication_problems.failures.iter().cloned());
+    let text = new_connections_fail(&failing, concerns_all, authentication_failures.collect());
     let level = if concerns_all {
         AlertLevel::Page
     } else {
@@ -1047,8 +1047,10 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
     ))
 }
 
-/// Returns the brokers that refuse Tanist's login, if another broker accepts it.
-pub(super) fn logins_refused_by_some(situation: Situation<'_>) -> BTreeMap<BrokerId, LoginFailure> {
+/// Returns the brokers that refuse Tanist's credentials, if another broker accepts them.
+pub(super) fn authentication_refused_by_some(
+    situation: Situation<'_>,
+) -> BTreeMap<BrokerId, AuthenticationFailure> {
     let Situation {
         snapshot, policy, ..
     } = situation;
@@ -1056,7 +1058,7 @@ pub(super) fn logins_refused_by_some(situation: Situation<'_>) -> BTreeMap<Broke
     let mut refusing = BTreeMap::new();
     let mut is_accepted = false;
     for &broker in snapshot.metadata.brokers.keys() {
-        if let Some(failure) = login_failure(broker, snapshot, policy) {
+        if let Some(failure) = authentication_failure(broker, snapshot, policy) {
             refusing.insert(broker, failure);
         } else {
             is_accepted |= situation.health.of(broker).responds();
@@ -1070,10 +1072,10 @@ pub(super) fn logins_refused_by_some(situation: Situation<'_>) -> BTreeMap<Broke
     }
 }
 
-/// Describes brokers that refuse a login which others accept, if writes to them have stopped. Their
-/// clients are then probably refused too. Such a broker stays unknown, so only a person can act
-/// (invariant 5).
-pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+/// Describes brokers that refuse credentials which others accept, if writes to them have stopped.
+/// Their clients are then probably refused too. Such a broker stays unknown, so only a person can
+/// act (invariant 5).
+pub(super) fn refused_authentication_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
         state,
@@ -1081,12 +1083,12 @@ pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertPro
         ..
     } = situation;
 
-    let mut refusing = logins_refused_by_some(situation);
+    let mut refusing = authentication_refused_by_some(situation);
 
     // The page stays until writes are seen again, also on a node that has never seen any.
     let is_paged = state
         .alerts
-        .get(LOGIN)
+        .get(AUTHENTICATION)
         .is_some_and(|alert| alert.level == AlertLevel::Page);
     let busy_until = (!is_paged).then(|| situation.now.minus(REFUSAL_NOTICED_WITHIN));
     refusing.retain(|broker, _| {
@@ -1098,8 +1100,8 @@ pub(super) fn refused_login_problem(situation: Situation<'_>) -> Option<AlertPro
     }
 
     Some(AlertProblem::new(
-        LOGIN,
-        logins_refused(&refusing),
+        AUTHENTICATION,
+        authentication_refused(&refusing),
         AlertLevel::Page,
         PERSISTENT_AFTER,
     ))

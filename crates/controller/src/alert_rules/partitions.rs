@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::problem::{
     AlertProblem, OUT_OF_SYNC_MAX, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
-    has_login_failures,
+    has_authentication_failures,
 };
 use crate::broker_views::fenced_but_running;
 use crate::state::State;
@@ -218,7 +218,7 @@ pub(super) fn cluster_problem(
     let wrong_address = situation
         .reports
         .values()
-        .find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
+        .find_map(|(_, report)| report.authentication_problems.wrong_address.as_ref());
 
     if error.is_some()
         && let Some(problem) = wrong_address
@@ -312,7 +312,9 @@ fn metadata_error(situation: Situation<'_>) -> Option<ProbeError> {
     if !missing.contains(&MissingData::ClusterMetadata) && error != ProbeError::NoResponse {
         return None;
     }
-    if matches!(error, ProbeError::LoginFailed(_)) && has_login_failures(situation) {
+    if matches!(error, ProbeError::AuthenticationFailed(_))
+        && has_authentication_failures(situation)
+    {
         return None;
     }
 

@@ -17,8 +17,8 @@ use tanist_observe::readings::Readings;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::render::answer::groups::GroupAlerts;
 
-/// The key of the alert about nodes that cannot log in to Kafka.
-pub(super) const LOGIN: &str = "login";
+/// The key of the alert about nodes that cannot authenticate to Kafka.
+pub(super) const AUTHENTICATION: &str = "login";
 
 /// The key of the alerts about Kafka's controllers. If more of them fail, the alert changes.
 pub(super) const KAFKA_CONTROLLERS: &str = "kafka-controllers";
@@ -125,9 +125,9 @@ impl<'a> Situation<'a> {
 /// The open incidents, by the incident whose alert covers them.
 pub(super) type Outages<'a> = BTreeMap<IncidentId, Vec<(IncidentId, &'a Incident)>>;
 
-pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
+pub(super) fn has_authentication_failures(situation: Situation<'_>) -> bool {
     situation
         .reports
         .values()
-        .any(|(_, report)| !report.login_problems.failures.is_empty())
+        .any(|(_, report)| !report.authentication_problems.failures.is_empty())
 }

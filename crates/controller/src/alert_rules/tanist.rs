@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::brokers::logins_refused_by_some;
+use super::brokers::authentication_refused_by_some;
 use super::brokers::{brokers_without_incident, controller_problem};
-use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situation};
+use super::problem::{AUTHENTICATION, AlertProblem, END_AFTER, KAFKA_CONTROLLERS, Situation};
 use crate::node_records::settings_differences;
 use tanist_failover::policy::Mode;
 use tanist_failover::timing::PERSISTENT_AFTER;
@@ -14,14 +14,14 @@ use tanist_model::audit::record::ChangesDenied;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability, Report};
 use tanist_model::failover::snapshot::MissingData;
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::readiness::failover_obstacle;
 use tanist_text::render::alerts::{
-    AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost,
+    AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, authentication_failed,
     broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
-    controller_unreachable, duplicate_node, faulted_node, hidden_partitions, login_failed,
-    missing_readings, nodes_abstain, over, paused_for_long, silent_node, slow_commits, two_trios,
+    controller_unreachable, duplicate_node, faulted_node, hidden_partitions, missing_readings,
+    nodes_abstain, over, paused_for_long, silent_node, slow_commits, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -379,21 +379,29 @@ fn is_timely(report: &Report) -> bool {
     report.local_health == 0 || seen.any(Reachability::is_unreachable)
 }
 
-/// Returns the problems with logins to Kafka, one of each kind, because several nodes often have
-/// the same.
-pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    let failures = login_problem(
+/// Returns the problems with authentication to Kafka, one of each kind, because several nodes often
+/// have the same.
+pub(super) fn authentication_problems(
+    situation: Situation<'_>,
+) -> impl Iterator<Item = AlertProblem> {
+    let failures = authentication_problem(
         situation,
-        LOGIN,
+        AUTHENTICATION,
         |problems| &problems.failures,
-        |nodes, reasons| login_failed(nodes, reasons, logins_refused_by_some(situation).keys()),
+        |nodes, reasons| {
+            authentication_failed(
+                nodes,
+                reasons,
+                authentication_refused_by_some(situation).keys(),
+            )
+        },
     );
 
     let has_expired = situation
         .reports
         .values()
-        .any(|(_, report)| report.login_problems.has_expired_certificate);
-    let certificates = login_problem(
+        .any(|(_, report)| report.authentication_problems.has_expired_certificate);
+    let certificates = authentication_problem(
         situation,
         "certificates",
         |problems| &problems.expiring_certificates,
@@ -403,7 +411,7 @@ pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = A
             certificate_expires
         },
     );
-    let files = login_problem(
+    let files = authentication_problem(
         situation,
         "certificate-files",
         |problems| problems.broken_certificate_files.as_slice(),
@@ -412,17 +420,17 @@ pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = A
     [failures, certificates, files].into_iter().flatten()
 }
 
-/// Joins what all nodes report about one kind of problem with logins.
-fn login_problem(
+/// Joins what all nodes report about one kind of problem with authentication.
+fn authentication_problem(
     situation: Situation<'_>,
     key: &str,
-    texts_of: fn(&LoginProblems) -> &[String],
+    texts_of: fn(&AuthenticationProblems) -> &[String],
     describe: impl FnOnce(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText,
 ) -> Option<AlertProblem> {
     let mut nodes = BTreeSet::new();
     let mut texts = BTreeSet::new();
     for (node, (_, report)) in situation.reports {
-        for text in texts_of(&report.login_problems) {
+        for text in texts_of(&report.authentication_problems) {
             nodes.insert(*node);
             texts.insert(text.clone());
         }

@@ -11,7 +11,7 @@ use tanist_failover::policy::Policy;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId, Term};
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
@@ -217,24 +217,24 @@ fn alert_names_the_leader_from_which_followers_do_not_fetch() {
 }
 
 #[test]
-fn refused_logins_of_several_nodes_raise_one_ticket() {
+fn refused_authentication_of_several_nodes_raises_one_ticket() {
     let mut world = auto();
-    let reason = "Cannot log in to the brokers: correct the password.";
-    let refused = LoginProblems {
+    let reason = "Cannot authenticate to the brokers: correct the password.";
+    let refused = AuthenticationProblems {
         failures: vec![reason.to_owned()],
-        ..LoginProblems::default()
+        ..AuthenticationProblems::default()
     };
-    world.event(Event::LoginProblems(refused.clone()));
-    world.login_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
+    world.event(Event::AuthenticationProblems(refused.clone()));
+    world.authentication_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
 
-    // No node can judge the broker, and the login is the reason.
-    world.peers_say("n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n");
+    // No node can judge the broker, and authentication is the reason.
+    world.peers_say("n2 sees b1 credentials-refused 60s\nn3 sees b1 credentials-refused 60s\n");
     world.commit_for_seconds(8);
     assert_eq!(active(&world), [""; 0]);
     world.commit_for_seconds(15);
     assert_eq!(
         active(&world),
-        ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]
+        ["Ticket login: n1, n2 and n3 cannot authenticate to Kafka"]
     );
 
     let details = &world.controller.state().alerts["login"].details;
@@ -243,22 +243,24 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
         1,
         "{details:?}"
     );
-    world.event(Event::LoginProblems(LoginProblems::default()));
-    world.login_problems.clear();
+    world.event(Event::AuthenticationProblems(
+        AuthenticationProblems::default(),
+    ));
+    world.authentication_problems.clear();
     world.peers_say("");
     world.commit_for_seconds(90);
     assert_eq!(active(&world), [""; 0]);
 }
 
 #[test]
-fn refused_login_pages_if_writes_to_that_broker_have_stopped() {
-    let refused = "n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n";
+fn refused_authentication_pages_if_writes_have_stopped() {
+    let refused = "n2 sees b1 credentials-refused 60s\nn3 sees b1 credentials-refused 60s\n";
     let pages = |world: &World| {
         let mut alerts = active(world);
         alerts.retain(|alert| alert.starts_with("Page"));
         alerts
     };
-    let page = ["Page login: writes to b1 have stopped, and logins fail there"];
+    let page = ["Page login: writes to b1 have stopped, and authentication fails there"];
     let all: BTreeSet<BrokerId> = (1..=3).map(BrokerId).collect();
 
     let mut world = auto();
@@ -284,15 +286,15 @@ fn refused_login_pages_if_writes_to_that_broker_have_stopped() {
 }
 
 #[test]
-fn login_that_all_brokers_refuse_blames_none_of_them() {
+fn credentials_that_all_brokers_refuse_blame_none_of_them() {
     let mut world = auto();
     world.growing = (1..=3).map(BrokerId).collect();
     world.commit_for_seconds(30);
 
     world.peers_say(
-        "n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n\
-         n2 sees b2 login-refused 60s\nn3 sees b2 login-refused 60s\n\
-         n2 sees b3 login-refused 60s\nn3 sees b3 login-refused 60s\n",
+        "n2 sees b1 credentials-refused 60s\nn3 sees b1 credentials-refused 60s\n\
+         n2 sees b2 credentials-refused 60s\nn3 sees b2 credentials-refused 60s\n\
+         n2 sees b3 credentials-refused 60s\nn3 sees b3 credentials-refused 60s\n",
     );
     world.growing.clear();
     world.commit_for_seconds(30);
@@ -408,11 +410,11 @@ fn recreated_cluster_is_named_despite_an_open_incident() {
 fn certificate_that_expires_soon_raises_a_ticket() {
     let mut world = auto();
     let text = "The certificate of kafka-1:9093 expires soon. Renew it now.";
-    let expiring = LoginProblems {
+    let expiring = AuthenticationProblems {
         expiring_certificates: vec![text.to_owned()],
-        ..LoginProblems::default()
+        ..AuthenticationProblems::default()
     };
-    world.login_problems.insert(NodeId(3), expiring);
+    world.authentication_problems.insert(NodeId(3), expiring);
     world.commit_for_seconds(15);
     let title = "a certificate expires soon, and n3 cannot connect then";
     assert_eq!(active(&world), [format!("Ticket certificates: {title}")]);
@@ -421,7 +423,7 @@ fn certificate_that_expires_soon_raises_a_ticket() {
         [text]
     );
 
-    let reported = world.login_problems.get_mut(&NodeId(3)).unwrap();
+    let reported = world.authentication_problems.get_mut(&NodeId(3)).unwrap();
     reported.has_expired_certificate = true;
     world.commit_for_seconds(5);
     let title = "a certificate has expired, and new connections of n3 can fail";
@@ -432,11 +434,11 @@ fn certificate_that_expires_soon_raises_a_ticket() {
 fn broken_certificate_files_raise_a_ticket() {
     let mut world = auto();
     let text = "node.crt does not contain a certificate in PEM format.";
-    let broken = LoginProblems {
+    let broken = AuthenticationProblems {
         broken_certificate_files: Some(text.to_owned()),
-        ..LoginProblems::default()
+        ..AuthenticationProblems::default()
     };
-    world.login_problems.insert(NodeId(3), broken);
+    world.authentication_problems.insert(NodeId(3), broken);
     world.commit_for_seconds(15);
 
     assert_eq!(
@@ -450,9 +452,9 @@ fn broken_certificate_files_raise_a_ticket() {
 #[test]
 fn missing_permission_raises_a_ticket_before_a_change_fails() {
     let mut world = auto();
-    world.event(Event::LoginProblems(LoginProblems {
+    world.event(Event::AuthenticationProblems(AuthenticationProblems {
         lacks_permissions: true,
-        ..LoginProblems::default()
+        ..AuthenticationProblems::default()
     }));
     // Meanwhile, the leader tries to hand over to another node.
     world.commit_for_seconds(15);

@@ -17,7 +17,7 @@ use tanist_model::audit::record::ChangesDenied;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{IncidentId, NodeId, Person, RequestId, Term};
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 /// A value that no node would write.
@@ -76,7 +76,7 @@ fn reports() -> Vec<Value> {
             report,
             controller_ok_ago: None,
             changes_denied: ChangesDenied::No,
-            login_problems: LoginProblems::default(),
+            authentication_problems: AuthenticationProblems::default(),
             pause_file: PauseFile::Absent,
             unrecorded: None,
             head: ChainHead::GENESIS,

@@ -31,7 +31,7 @@ use tanist_model::failover::observation::{
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Action, PlanDigest, Step};
 use tanist_model::failover::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
-use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
@@ -119,8 +119,8 @@ pub(super) struct World {
     /// The nodes whose reports do not arrive.
     pub(super) silent: BTreeSet<NodeId>,
     pub(super) rebuilt: BTreeSet<NodeId>,
-    /// What the other nodes report about their logins.
-    pub(super) login_problems: BTreeMap<NodeId, LoginProblems>,
+    /// What the other nodes report about their authentication.
+    pub(super) authentication_problems: BTreeMap<NodeId, AuthenticationProblems>,
     pub(super) audit: BTreeMap<NodeId, AuditReport>,
     /// Whether changes reach Kafka's active controller.
     pub(super) controller_reachable: bool,
@@ -201,7 +201,7 @@ impl World {
             unrecorded: BTreeMap::new(),
             silent: BTreeSet::new(),
             rebuilt: BTreeSet::new(),
-            login_problems: BTreeMap::new(),
+            authentication_problems: BTreeMap::new(),
             audit: BTreeMap::new(),
             controller_reachable: true,
             transfers: Vec::new(),
@@ -555,7 +555,11 @@ impl World {
                 controller_ok_ago: report.reaches_controller.then_some(Duration::ZERO),
                 report,
                 changes_denied: ChangesDenied::No,
-                login_problems: self.login_problems.get(&from).cloned().unwrap_or_default(),
+                authentication_problems: self
+                    .authentication_problems
+                    .get(&from)
+                    .cloned()
+                    .unwrap_or_default(),
                 pause_file: self.files.get(&from).copied().unwrap_or_default(),
                 unrecorded: self.unrecorded.get(&from).cloned().map(Box::new),
                 head: ChainHead::GENESIS,

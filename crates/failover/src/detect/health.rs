@@ -11,7 +11,7 @@ use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 
 /// The health of all brokers. A decision round makes it once, and passes it to its parts.
 #[derive(Debug)]
@@ -50,8 +50,8 @@ pub struct BrokerHealth {
     pub long_pauses: u32,
     /// How long its responses take, if a majority finds them slow.
     pub slow_responses: Option<Duration>,
-    /// Why new connections fail, although the open ones work. `None` if the reason is a login that
-    /// only Tanist uses.
+    /// Why new connections fail, although the open ones work. `None` if the reason is in the
+    /// credentials that only Tanist uses.
     pub new_connection_error: Option<ProbeError>,
 }
 
@@ -238,7 +238,7 @@ fn concerns_clients(error: &ProbeError) -> bool {
         error,
         ProbeError::ClosedEarly
             | ProbeError::NoResponse
-            | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
+            | ProbeError::AuthenticationFailed(AuthenticationFailure::CertificateExpired)
     )
 }
 

@@ -289,7 +289,7 @@ async fn broker_that_responds_slowly_stays_registered() {
 async fn broker_that_responds_with_an_error_stays_registered() {
     let (was_sent, result) = unregister(|mut peer| async move {
         let request = peer.request().await.unwrap();
-        // ILLEGAL_SASL_STATE, no versions and no throttle: the listener wants a login.
+        // ILLEGAL_SASL_STATE, no versions and no throttle: the listener wants authentication.
         peer.respond(request.correlation, &[0, 34, 1, 0, 0, 0, 0, 0])
             .await;
         peer.hang().await;

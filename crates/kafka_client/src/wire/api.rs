@@ -11,9 +11,9 @@ use std::fmt;
 pub enum Api {
     /// Returns the supported versions. Also used as ping.
     ApiVersions,
-    /// Names the SASL mechanism of the login that follows.
+    /// Names the SASL mechanism of the authentication that follows.
     SaslHandshake,
-    /// Contains one message of a login.
+    /// Contains one message of an authentication.
     SaslAuthenticate,
     /// Brokers, topics, leaders and ISR.
     Metadata,

@@ -14,25 +14,25 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::link::{Link, Outgoing, Ticket};
-use super::login::{Login, LoginEnd};
 use super::reader::Reader;
+use super::sasl::{AuthenticationEnd, SaslAuthenticator};
 use super::{
     AccessMode, Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError,
     Security, Sent, Touch, Traffic, WireError, is_denial, tls, transport, versions,
 };
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_platform::clock;
 
 /// Number of requests that may wait. Kafka serves one request per connection at a time, so if more
 /// are waiting, the node hangs.
 const WAITING_MAX: usize = 64;
 
-/// How a [`Connection`] logs in, what it may send, and which limits it keeps.
+/// How a [`Connection`] authenticates, what it may send, and which limits it keeps.
 #[derive(Debug, Clone)]
 pub struct Options {
     pub security: Security,
     pub access_mode: AccessMode,
-    /// Time limit for connecting, and again for logging in and for negotiating versions.
+    /// Time limit for connecting, and again for authenticating and for negotiating versions.
     pub connect_within: Duration,
     /// In bytes. A longer response closes the connection. The metadata of 10,000 partitions has
     /// about 1 MB.
@@ -110,7 +110,7 @@ impl<T> Decoded<T> {
 /// Decodes the body of a response in the given version.
 pub type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
 
-/// A connection to one listener, after the login and the negotiation of versions.
+/// A connection to one listener, after authentication and the negotiation of versions.
 #[derive(Debug)]
 pub struct Connection {
     peer: Endpoint,
@@ -133,22 +133,24 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Connects to `peer`, logs in and negotiates versions.
+    /// Connects to `peer`, authenticates and negotiates versions.
     ///
-    /// After a failed login, calls within the next seconds return the same error without
+    /// After a failed authentication, calls within the next seconds return the same error without
     /// connecting.
     pub async fn open(peer: &Endpoint, options: &Options) -> Result<Self, WireError> {
         let security = &options.security;
         security
             .check_retry(peer)
-            .map_err(|error| WireError::LoginFailed {
+            .map_err(|error| WireError::AuthenticationFailed {
                 peer: peer.clone(),
                 error,
             })?;
         let opened = Self::connect(peer, options).await;
         match &opened {
-            Ok(_) => security.record_login(peer),
-            Err(WireError::LoginFailed { error, .. }) => security.record_failure(peer, error),
+            Ok(_) => security.record_authentication(peer),
+            Err(WireError::AuthenticationFailed { error, .. }) => {
+                security.record_failure(peer, error)
+            }
             Err(_) => {}
         }
 
@@ -160,24 +162,24 @@ impl Connection {
         let (queue, requests) = mpsc::channel(WAITING_MAX);
         let (close_reason, closed) = watch::channel(None);
         let client_id = StrBytes::from_string(options.client_id.to_string());
-        let login = Login::new(&options.security, peer, &client_id);
+        let authenticator = SaslAuthenticator::new(&options.security, peer, &client_id);
         let mut link = Link::new(
             stream,
             requests,
             options.frame_bytes_max,
             close_reason,
-            login,
+            authenticator,
         );
 
-        match tokio::time::timeout(options.connect_within, link.log_in()).await {
+        match tokio::time::timeout(options.connect_within, link.authenticate()).await {
             Ok(Ok(())) => {}
-            Ok(Err(LoginEnd::Failed(error))) => {
-                return Err(WireError::LoginFailed {
+            Ok(Err(AuthenticationEnd::Failed(error))) => {
+                return Err(WireError::AuthenticationFailed {
                     peer: peer.clone(),
                     error,
                 });
             }
-            Ok(Err(LoginEnd::Closed(why))) => {
+            Ok(Err(AuthenticationEnd::Closed(why))) => {
                 return Err(closed_early(peer, &options.security, why));
             }
             Err(_elapsed) => {
@@ -465,10 +467,13 @@ impl Connection {
                 let peer = self.peer.clone();
                 match self.security.missing_sasl() {
                     Some(error)
-                        if reason == CloseReason::LoginFailed(LoginFailure::SaslRequired) =>
+                        if reason
+                            == CloseReason::AuthenticationFailed(
+                                AuthenticationFailure::SaslRequired,
+                            ) =>
                     {
                         self.security.record_failure(&peer, &error);
-                        WireError::LoginFailed { peer, error }
+                        WireError::AuthenticationFailed { peer, error }
                     }
                     Some(_) | None => WireError::Closed {
                         peer,
@@ -486,14 +491,15 @@ impl Connection {
 fn closed_early(peer: &Endpoint, security: &Security, why: CloseReason) -> WireError {
     let peer = peer.clone();
     match (why, security.options()) {
-        (CloseReason::LoginFailed(LoginFailure::ClientCertificateRefused), Some(options)) => {
-            WireError::LoginFailed {
-                peer,
-                error: tls::refused_certificate(options),
-            }
-        }
-        (CloseReason::LoginFailed(LoginFailure::TlsRequired), Some(options)) => {
-            WireError::LoginFailed {
+        (
+            CloseReason::AuthenticationFailed(AuthenticationFailure::ClientCertificateRefused),
+            Some(options),
+        ) => WireError::AuthenticationFailed {
+            peer,
+            error: tls::refused_certificate(options),
+        },
+        (CloseReason::AuthenticationFailed(AuthenticationFailure::TlsRequired), Some(options)) => {
+            WireError::AuthenticationFailed {
                 peer,
                 error: tls::required(options),
             }

@@ -12,8 +12,8 @@ use super::connection::{Decoded, Decoder, read_response};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, fetch, groups, leader_epochs, log_dirs, login, metadata,
-    offsets, quorum, reassignments, topics, versions,
+    Api, Operation, acls, admin, cluster, fetch, groups, leader_epochs, log_dirs, metadata,
+    offsets, quorum, reassignments, sasl, topics, versions,
 };
 
 const LAB_REQUESTS: [Api; 4] = [
@@ -43,8 +43,8 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
 
     match api {
         Api::ApiVersions => decode_to_text(api, version, bytes, versions::read),
-        Api::SaslHandshake => decode_to_text(api, version, bytes, login::decode_handshake),
-        Api::SaslAuthenticate => decode_to_text(api, version, bytes, login::decode_authenticate),
+        Api::SaslHandshake => decode_to_text(api, version, bytes, sasl::decode_handshake),
+        Api::SaslAuthenticate => decode_to_text(api, version, bytes, sasl::decode_authenticate),
         Api::Metadata => decode_to_text(api, version, bytes, metadata::decode),
         Api::DescribeTopicPartitions => decode_to_text(api, version, bytes, topics::decode),
         Api::DescribeCluster => decode_to_text(api, version, bytes, cluster::decode),

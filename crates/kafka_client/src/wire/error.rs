@@ -5,8 +5,8 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use super::{Api, Endpoint, LoginError, Malformed, ResponseError, Versions, tls};
-use tanist_model::kafka::login::LoginFailure;
+use super::{Api, AuthenticationError, Endpoint, Malformed, ResponseError, Versions, tls};
+use tanist_model::kafka::authentication::AuthenticationFailure;
 
 /// Why a whole request has failed. [`Self::sent`] says whether it may still have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,10 +22,13 @@ pub enum WireError {
          is the protocol of the listener"
     )]
     ClosedEarly { peer: Endpoint, why: CloseReason },
-    /// This node could not log in. This says nothing about the node's health, and a retry rarely
-    /// helps.
-    #[error("cannot log in at {peer}: {error}")]
-    LoginFailed { peer: Endpoint, error: LoginError },
+    /// This node could not authenticate. This says nothing about the node's health, and a retry
+    /// rarely helps.
+    #[error("cannot authenticate to {peer}: {error}")]
+    AuthenticationFailed {
+        peer: Endpoint,
+        error: AuthenticationError,
+    },
     /// There was no response in time. Read back the result, and do not send the request again.
     #[error("{peer} did not respond to {api} within {within:?}; the request may have taken effect")]
     NoResponse {
@@ -95,7 +98,7 @@ impl WireError {
         match self {
             Self::Unreachable { .. }
             | Self::ClosedEarly { .. }
-            | Self::LoginFailed { .. }
+            | Self::AuthenticationFailed { .. }
             | Self::Unsupported { .. }
             | Self::ReadOnly { .. }
             | Self::Unsendable { .. } => Sent::No,
@@ -164,10 +167,10 @@ pub enum CloseReason {
     /// The node sent invalid data, so Tanist closed the connection.
     #[error("{0}")]
     Violation(Malformed),
-    /// The session ended, and this node could not log in again. This says nothing about the node's
-    /// health.
+    /// The session ended, and this node could not reauthenticate. This says nothing about the
+    /// node's health.
     #[error("{}", .0.name())]
-    LoginFailed(LoginFailure),
+    AuthenticationFailed(AuthenticationFailure),
     /// Tanist closed the connection.
     #[error("closed by Tanist")]
     Ours,
@@ -175,8 +178,8 @@ pub enum CloseReason {
 
 impl CloseReason {
     pub(super) fn of(error: &std::io::Error) -> Self {
-        if let Some(failure) = tls::login_failure(error) {
-            return Self::LoginFailed(failure);
+        if let Some(failure) = tls::authentication_failure(error) {
+            return Self::AuthenticationFailed(failure);
         }
         match error.kind() {
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Self::Reset,

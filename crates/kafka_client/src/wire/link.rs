@@ -15,10 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::login::{Login, LoginEnd};
+use super::sasl::{AuthenticationEnd, SaslAuthenticator};
 use super::transport::ByteStream;
 use super::{CloseReason, Closed, Malformed, Sent};
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_platform::clock;
 
 const LENGTH_BYTES: usize = 4;
@@ -87,18 +87,18 @@ pub(super) struct Link {
     read: BytesMut,
     frame_bytes_max: usize,
     closed: watch::Sender<Option<Closed>>,
-    login: Login,
+    authenticator: SaslAuthenticator,
     /// Number of responses so far.
     responses: u64,
-    /// When to log in again, if the listener limits the session.
-    renew_login_at: Option<Instant>,
+    /// When to reauthenticate, if the listener limits the session.
+    reauthenticate_at: Option<Instant>,
 }
 
 /// Whether the next request may be taken from the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Queue {
     Open,
-    /// A login is in progress. Kafka accepts no other request until it is complete.
+    /// Authentication is in progress. Kafka accepts no other request until it is complete.
     Closed,
 }
 
@@ -108,7 +108,7 @@ impl Link {
         queue: mpsc::Receiver<Outgoing>,
         frame_bytes_max: usize,
         closed: watch::Sender<Option<Closed>>,
-        login: Login,
+        authenticator: SaslAuthenticator,
     ) -> Self {
         let (stream_in, stream_out) = tokio::io::split(stream);
         Self {
@@ -121,22 +121,22 @@ impl Link {
             read: BytesMut::new(),
             frame_bytes_max,
             closed,
-            login,
+            authenticator,
             responses: 0,
-            renew_login_at: None,
+            reauthenticate_at: None,
         }
     }
 
-    /// Logs in if the listener requires it. Call this before [`Link::run`].
-    pub(super) async fn log_in(&mut self) -> Result<(), LoginEnd> {
-        let login = self.login.clone();
+    /// Authenticates if the listener requires it. Call this before [`Link::run`].
+    pub(super) async fn authenticate(&mut self) -> Result<(), AuthenticationEnd> {
+        let authenticator = self.authenticator.clone();
         let started_at = clock::now();
-        let renewal_delay = login.run(self).await?;
-        self.renew_login_at = renewal_delay.map(|delay| started_at + delay);
+        let renewal_delay = authenticator.run(self).await?;
+        self.reauthenticate_at = renewal_delay.map(|delay| started_at + delay);
         Ok(())
     }
 
-    /// Sends a request of a login and waits for its response. Takes no other request until then.
+    /// Sends a SASL request and waits for its response. Takes no other request until then.
     ///
     /// Responses to earlier requests can still arrive, because the node responds in order.
     pub(super) async fn exchange(
@@ -164,8 +164,8 @@ impl Link {
     /// Runs until the connection closes, then reports the reason to all waiting callers.
     pub(super) async fn run(mut self) {
         let reason = loop {
-            let turn = if self.renew_login_at.is_some_and(|at| at <= clock::now()) {
-                self.renew_login().await
+            let turn = if self.reauthenticate_at.is_some_and(|at| at <= clock::now()) {
+                self.reauthenticate().await
             } else {
                 self.transfer(Queue::Open).await
             };
@@ -195,15 +195,15 @@ impl Link {
         }
     }
 
-    /// Logs in again before the session ends. Otherwise the node would close the connection at the
-    /// next request.
-    async fn renew_login(&mut self) -> Result<(), CloseReason> {
-        match self.log_in().await {
+    /// Reauthenticates before the session ends. Otherwise the node would close the connection at
+    /// the next request.
+    async fn reauthenticate(&mut self) -> Result<(), CloseReason> {
+        match self.authenticate().await {
             Ok(()) => Ok(()),
-            Err(LoginEnd::Closed(reason)) => Err(reason),
-            Err(LoginEnd::Failed(error)) => {
-                self.login.record_failure(&error);
-                Err(CloseReason::LoginFailed(error.failure))
+            Err(AuthenticationEnd::Closed(reason)) => Err(reason),
+            Err(AuthenticationEnd::Failed(error)) => {
+                self.authenticator.record_failure(&error);
+                Err(CloseReason::AuthenticationFailed(error.failure))
             }
         }
     }
@@ -229,7 +229,7 @@ impl Link {
                 }
                 Err(error) => Err(CloseReason::of(&error)),
             },
-            () = until(self.renew_login_at), if queue == Queue::Open => Ok(()),
+            () = until(self.reauthenticate_at), if queue == Queue::Open => Ok(()),
             next = self.queue.recv(), if queue == Queue::Open && !has_output => match next {
                 Some(outgoing) => {
                     self.accept(outgoing);
@@ -242,11 +242,12 @@ impl Link {
 
     /// Returns why the node has closed the connection.
     ///
-    /// Without a login, a listener with SASL responds to `ApiVersions` once and closes the
+    /// Without authentication, a listener with SASL responds to `ApiVersions` once and closes the
     /// connection at the next request.
     fn finished(&self) -> CloseReason {
-        if self.responses == 1 && !self.in_flight.is_empty() && self.login.may_be_missing() {
-            CloseReason::LoginFailed(LoginFailure::SaslRequired)
+        if self.responses == 1 && !self.in_flight.is_empty() && self.authenticator.may_be_missing()
+        {
+            CloseReason::AuthenticationFailed(AuthenticationFailure::SaslRequired)
         } else {
             CloseReason::Finished
         }
@@ -286,7 +287,7 @@ impl Link {
 
             self.responses = self.responses.saturating_add(1);
             if self.responses == 2 {
-                self.login.record_service();
+                self.authenticator.record_service();
             }
 
             // If the caller's time limit has passed, the late response is dropped here.
@@ -302,7 +303,9 @@ impl Link {
             return Ok(None);
         };
         if head.starts_with(&TLS_ALERT) {
-            return Err(CloseReason::LoginFailed(LoginFailure::TlsRequired));
+            return Err(CloseReason::AuthenticationFailed(
+                AuthenticationFailure::TlsRequired,
+            ));
         }
 
         let length = usize::try_from(i32::from_be_bytes(*head))

@@ -426,7 +426,7 @@ fn offered_mechanisms() -> SaslHandshakeResponse {
         .with_mechanisms(vec![text("PLAIN"), text("SCRAM-SHA-512")])
 }
 
-fn logged_in() -> SaslAuthenticateResponse {
+fn authenticated() -> SaslAuthenticateResponse {
     SaslAuthenticateResponse::default()
         .with_auth_bytes(vec![1, 2].into())
         .with_session_lifetime_ms(5_000)
@@ -538,7 +538,7 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::ApiVersions, 0, &bare),
         sample(Api::ApiVersions, 3, &offered()),
         sample(Api::SaslHandshake, 1, &offered_mechanisms()),
-        sample(Api::SaslAuthenticate, 2, &logged_in()),
+        sample(Api::SaslAuthenticate, 2, &authenticated()),
         sample(Api::Metadata, 12, &metadata()),
         sample(Api::DescribeTopicPartitions, 0, &eligible()),
         sample(Api::DescribeCluster, 1, &nodes(1)),

@@ -1,4 +1,5 @@
-//! What the connections to the brokers share: certificates, passwords, and the failed logins.
+//! What the connections to the brokers share: certificates, passwords, and the failed
+//! authentications.
 //!
 //! The files are read again when they change, so that renewed certificates and new passwords need
 //! no restart.
@@ -14,31 +15,33 @@ use secrecy::{ExposeSecret as _, SecretSlice, SecretString};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{Notify, watch};
 
-use super::login::SaltedPassword;
+use super::sasl::SaltedPassword;
 use super::tls::{self, TlsConnector};
 use super::token::{
     self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions,
 };
 use super::{Endpoint, SECTION};
-use tanist_model::kafka::login::{CertificateExpiry, LoginFailure, SaslMechanism};
+use tanist_model::kafka::authentication::{
+    AuthenticationFailure, CertificateExpiry, SaslMechanism,
+};
 use tanist_platform::clock;
 
 /// How often the files are compared with what is in use. Kubernetes replaces whole directories by
 /// links, which a watch on a file would miss.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// After a refused login, the files are read again, but not more often than this.
+/// After a refused authentication, the files are read again, but not more often than this.
 const FILE_CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The pause after the first failed login at a broker. It doubles with each further failure,
-/// because some user directories lock an account after a few refused logins.
+/// The pause after the first failed authentication at a broker. It doubles with each further
+/// failure, because some user directories lock an account after a few refused attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
-/// A failed login is no longer reported after this time, because the broker may have left the
-/// cluster.
+/// A failed authentication is no longer reported after this time, because the broker may have left
+/// the cluster.
 const FAILURE_REPORTED_FOR: Duration = Duration::from_secs(60);
 
-/// The encryption and the login that a listener requires.
+/// The encryption and the authentication that a listener requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SecurityOptions {
     /// `None` for listeners without TLS.
@@ -65,7 +68,8 @@ pub enum HostNameCheck {
     Off,
 }
 
-/// How this node logs in with SASL. It names the file with the password, not the password itself.
+/// How this node authenticates with SASL. It names the file with the password, not the password
+/// itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaslOptions {
     pub mechanism: SaslMechanism,
@@ -80,18 +84,18 @@ pub struct SaslOptions {
     pub extensions: BTreeMap<String, String>,
 }
 
-/// Why a login has failed, and what to do about it.
+/// Why authentication has failed, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
-pub struct LoginError {
-    pub failure: LoginFailure,
+pub struct AuthenticationError {
+    pub failure: AuthenticationFailure,
     /// The broker's own words, if it has refused the credentials.
     pub refusal: Option<String>,
     text: String,
 }
 
-impl LoginError {
-    pub(super) fn new(failure: LoginFailure, text: impl Into<String>) -> Self {
+impl AuthenticationError {
+    pub(super) fn new(failure: AuthenticationFailure, text: impl Into<String>) -> Self {
         Self {
             failure,
             refusal: None,
@@ -101,7 +105,7 @@ impl LoginError {
 
     pub(super) fn credentials_refused(refusal: String, text: String) -> Self {
         Self {
-            failure: LoginFailure::CredentialsRefused,
+            failure: AuthenticationFailure::CredentialsRefused,
             refusal: Some(refusal),
             text,
         }
@@ -131,7 +135,7 @@ struct Shared {
 #[derive(Default)]
 struct TokenState {
     token: Option<Token>,
-    error: Option<LoginError>,
+    error: Option<AuthenticationError>,
 }
 
 #[derive(Default)]
@@ -139,15 +143,15 @@ struct State {
     /// From the last files that were usable.
     credentials: Option<Arc<Credentials>>,
     /// Why the current files cannot be used.
-    file_error: Option<LoginError>,
+    file_error: Option<AuthenticationError>,
     files_digest: [u8; 32],
-    failed_logins: BTreeMap<Endpoint, FailedLogin>,
+    failed_authentications: BTreeMap<Endpoint, FailedAuthentication>,
     /// When the certificates of the listeners expire.
     certificate_expiry: BTreeMap<Endpoint, CertificateExpiry>,
 }
 
-struct FailedLogin {
-    error: LoginError,
+struct FailedAuthentication {
+    error: AuthenticationError,
     at: Instant,
     retry_after: Duration,
 }
@@ -207,7 +211,7 @@ pub(super) fn file_content<'a>(
     files: &'a FileContents,
     key: &str,
     path: &Path,
-) -> Result<&'a [u8], LoginError> {
+) -> Result<&'a [u8], AuthenticationError> {
     let problem = match files.get(path) {
         Some(Ok(content)) => return Ok(content),
         Some(Err(error)) => error.to_string(),
@@ -218,7 +222,10 @@ pub(super) fn file_content<'a>(
          {SECTION}.{key}",
         path.display()
     );
-    Err(LoginError::new(LoginFailure::UnusableFile, text))
+    Err(AuthenticationError::new(
+        AuthenticationFailure::UnusableFile,
+        text,
+    ))
 }
 
 fn read_files(options: &SecurityOptions) -> FileContents {
@@ -242,7 +249,10 @@ fn digest(files: &FileContents) -> [u8; 32] {
 }
 
 impl Credentials {
-    fn from_files(options: &SecurityOptions, files: &FileContents) -> Result<Self, LoginError> {
+    fn from_files(
+        options: &SecurityOptions,
+        files: &FileContents,
+    ) -> Result<Self, AuthenticationError> {
         let mut certificate_expiry = Vec::new();
         let tls = options
             .tls
@@ -265,7 +275,10 @@ impl Credentials {
 }
 
 /// Returns the password. A newline at the end of its file does not count.
-fn password(sasl: &SaslOptions, files: &FileContents) -> Result<SecretSlice<u8>, LoginError> {
+fn password(
+    sasl: &SaslOptions,
+    files: &FileContents,
+) -> Result<SecretSlice<u8>, AuthenticationError> {
     let is_token = sasl.mechanism == SaslMechanism::OauthBearer && sasl.token.is_none();
     let key = if is_token {
         "oauth.token_url"
@@ -280,7 +293,10 @@ fn password(sasl: &SaslOptions, files: &FileContents) -> Result<SecretSlice<u8>,
         let path = sasl.password_file.display();
         let text =
             format!("{path} is empty: it must contain the password or token ({SECTION}.{key})");
-        return Err(LoginError::new(LoginFailure::UnusableFile, text));
+        return Err(AuthenticationError::new(
+            AuthenticationFailure::UnusableFile,
+            text,
+        ));
     }
 
     Ok(SecretSlice::from(line.to_vec()))
@@ -325,7 +341,7 @@ impl Security {
     }
 
     /// Returns `None` if connections use neither TLS nor SASL.
-    pub(super) fn credentials(&self) -> Result<Option<Arc<Credentials>>, LoginError> {
+    pub(super) fn credentials(&self) -> Result<Option<Arc<Credentials>>, AuthenticationError> {
         let Some(shared) = &self.0 else {
             return Ok(None);
         };
@@ -333,8 +349,8 @@ impl Security {
         match (&state.credentials, &state.file_error) {
             (Some(credentials), _) => Ok(Some(Arc::clone(credentials))),
             (None, Some(error)) => Err(error.clone()),
-            (None, None) => Err(LoginError::new(
-                LoginFailure::UnusableFile,
+            (None, None) => Err(AuthenticationError::new(
+                AuthenticationFailure::UnusableFile,
                 "the files have not been read yet",
             )),
         }
@@ -342,7 +358,7 @@ impl Security {
 
     /// Returns the token for OAUTHBEARER, or `None` for other mechanisms. Waits for the first
     /// token.
-    pub(super) async fn token(&self) -> Result<Option<SecretString>, LoginError> {
+    pub(super) async fn token(&self) -> Result<Option<SecretString>, AuthenticationError> {
         let Some(shared) = self.0.as_ref().filter(|shared| shared.options.uses_token()) else {
             return Ok(None);
         };
@@ -362,8 +378,8 @@ impl Security {
             .wait_for(|state| state.token.is_some() || state.error.is_some())
             .await;
         let expired = || {
-            LoginError::new(
-                LoginFailure::NoToken,
+            AuthenticationError::new(
+                AuthenticationFailure::NoToken,
                 "the token has expired, and there is no new one",
             )
         };
@@ -388,49 +404,54 @@ impl Security {
         {
             shared
                 .state()
-                .failed_logins
-                .retain(|_, failed| failed.error.failure != LoginFailure::SaslRequired);
+                .failed_authentications
+                .retain(|_, failed| failed.error.failure != AuthenticationFailure::SaslRequired);
         }
     }
 
-    /// Returns what to do if the settings name no login, but the listener requires one.
-    pub(super) fn missing_sasl(&self) -> Option<LoginError> {
+    /// Returns what to do if the settings name no SASL authentication, but the listener requires
+    /// it.
+    pub(super) fn missing_sasl(&self) -> Option<AuthenticationError> {
         self.options()?;
         let text = format!(
-            "the listener requires a login with SASL: set {SECTION}.protocol to the listener's, \
+            "the listener requires SASL authentication: set {SECTION}.protocol to the listener's, \
              such as \"SASL_SSL\", and the sasl settings"
         );
-        Some(LoginError::new(LoginFailure::SaslRequired, text))
+        Some(AuthenticationError::new(
+            AuthenticationFailure::SaslRequired,
+            text,
+        ))
     }
 
-    /// Returns the last error if a login at this broker has failed too recently for another
+    /// Returns the last error if authentication at this broker has failed too recently for another
     /// attempt.
-    pub(super) fn check_retry(&self, peer: &Endpoint) -> Result<(), LoginError> {
+    pub(super) fn check_retry(&self, peer: &Endpoint) -> Result<(), AuthenticationError> {
         let Some(shared) = &self.0 else { return Ok(()) };
-        match shared.state().failed_logins.get(peer) {
+        match shared.state().failed_authentications.get(peer) {
             Some(failed) if failed.at.elapsed() < failed.retry_after => Err(failed.error.clone()),
             Some(_) | None => Ok(()),
         }
     }
 
-    pub(super) fn record_login(&self, peer: &Endpoint) {
+    pub(super) fn record_authentication(&self, peer: &Endpoint) {
         let Some(shared) = &self.0 else { return };
         let mut state = shared.state();
-        // Without a login, a connection opens, but the listener closes it at the first request.
+        // Without authentication, a connection opens, but the listener closes it at the first
+        // request.
         if state
-            .failed_logins
+            .failed_authentications
             .get(peer)
-            .is_some_and(|failed| failed.error.failure != LoginFailure::SaslRequired)
+            .is_some_and(|failed| failed.error.failure != AuthenticationFailure::SaslRequired)
         {
-            state.failed_logins.remove(peer);
-            tracing::info!(%peer, "logged in again");
+            state.failed_authentications.remove(peer);
+            tracing::info!(%peer, "authenticated again");
         }
     }
 
-    pub(super) fn record_failure(&self, peer: &Endpoint, error: &LoginError) {
+    pub(super) fn record_failure(&self, peer: &Endpoint, error: &AuthenticationError) {
         let Some(shared) = &self.0 else { return };
         let mut state = shared.state();
-        let previous = state.failed_logins.get(peer);
+        let previous = state.failed_authentications.get(peer);
         let retry_after = match previous {
             // Several connections to the same broker fail at the same time. They count as one
             // attempt.
@@ -440,15 +461,15 @@ impl Security {
         };
 
         if previous.is_none_or(|previous| previous.error != *error) {
-            tracing::warn!(%peer, "cannot log in: {}", (shared.reword)(&error.text));
+            tracing::warn!(%peer, "cannot authenticate: {}", (shared.reword)(&error.text));
         }
 
-        let failed = FailedLogin {
+        let failed = FailedAuthentication {
             error: error.clone(),
             at: clock::now(),
             retry_after,
         };
-        state.failed_logins.insert(peer.clone(), failed);
+        state.failed_authentications.insert(peer.clone(), failed);
         drop(state);
         shared.check_files_now.notify_one();
         shared.fetch_token_now.notify_one();
@@ -463,7 +484,8 @@ impl Security {
         }
     }
 
-    /// Returns the problems with logins and with the files, as full sentences for `tanist status`.
+    /// Returns the problems with authentication and with the files, as full sentences for `tanist
+    /// status`.
     pub fn problems(&self) -> Vec<String> {
         let Some(shared) = &self.0 else {
             return Vec::new();
@@ -477,7 +499,9 @@ impl Security {
             } else {
                 ""
             };
-            problems.push(format!("Cannot log in to the brokers: {error}.{effect}"));
+            problems.push(format!(
+                "Cannot authenticate to the brokers: {error}.{effect}"
+            ));
         }
 
         let tokens = shared.token.borrow();
@@ -497,10 +521,10 @@ impl Security {
         }
 
         let mut peers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (peer, failed) in &state.failed_logins {
+        for (peer, failed) in &state.failed_authentications {
             let is_listed = matches!(
                 failed.error.failure,
-                LoginFailure::UnusableFile | LoginFailure::NoToken
+                AuthenticationFailure::UnusableFile | AuthenticationFailure::NoToken
             );
             if !is_listed && failed.at.elapsed() < FAILURE_REPORTED_FOR {
                 peers
@@ -512,7 +536,7 @@ impl Security {
 
         problems.extend(peers.into_iter().map(|(text, peers)| {
             format!(
-                "Cannot log in to the brokers at {}: {text}.",
+                "Cannot authenticate to the brokers at {}: {text}.",
                 peers.join(", ")
             )
         }));
@@ -575,8 +599,8 @@ impl Shared {
             _ => {
                 let error = self.state().file_error.clone();
                 let unread = || {
-                    LoginError::new(
-                        LoginFailure::UnusableFile,
+                    AuthenticationError::new(
+                        AuthenticationFailure::UnusableFile,
                         "the secret has not been read yet",
                     )
                 };
@@ -610,7 +634,7 @@ impl Shared {
                 state.credentials = Some(Arc::new(credentials));
                 state.file_error = None;
                 // The new files may solve the problem.
-                state.failed_logins.clear();
+                state.failed_authentications.clear();
             }
             Err(error) => {
                 tracing::warn!("{}", (self.reword)(&error.text));
@@ -620,7 +644,8 @@ impl Shared {
     }
 }
 
-/// Reads the files regularly, and soon after a failed login, until all connections are gone.
+/// Reads the files regularly, and soon after a failed authentication, until all connections are
+/// gone.
 async fn keep_files_current(shared: Weak<Shared>, check_files_now: Arc<Notify>) {
     loop {
         tokio::time::sleep(FILE_CHECK_INTERVAL_MIN).await;
@@ -654,8 +679,8 @@ async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) 
                 });
                 shared
                     .state()
-                    .failed_logins
-                    .retain(|_, failed| failed.error.failure != LoginFailure::NoToken);
+                    .failed_authentications
+                    .retain(|_, failed| failed.error.failure != AuthenticationFailure::NoToken);
                 delay
             }
             Err(FetchError {
@@ -674,7 +699,7 @@ async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) 
         };
 
         drop(shared);
-        // A refused login may mean that the token or the secret is no longer valid.
+        // A refused authentication may mean that the token or the secret is no longer valid.
         let _ = tokio::time::timeout(delay, fetch_token_now.notified()).await;
         tokio::time::sleep(FETCH_RETRY_AFTER).await;
     }

@@ -1,5 +1,5 @@
-//! Tests logins with fake brokers: certificates that must be refused or accepted, limited sessions,
-//! and changed files.
+//! Tests authentication with fake brokers: certificates that must be refused or accepted, limited
+//! sessions, and changed files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use super::{
     AccessMode, Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, SaslOptions,
     Security, SecurityOptions, TlsOptions, WireError,
 };
-use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
+use tanist_model::kafka::authentication::{AuthenticationFailure, SaslMechanism};
 use tanist_platform::clock;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -152,11 +152,14 @@ async fn open(peer: &Endpoint, security: &Security) -> Result<Connection, WireEr
     Connection::open(peer, &options).await
 }
 
-/// Returns the error of a failed login.
-async fn login_error(peer: &Endpoint, security: &Security) -> (LoginFailure, String) {
+/// Returns the error of a failed authentication.
+async fn authentication_error(
+    peer: &Endpoint,
+    security: &Security,
+) -> (AuthenticationFailure, String) {
     match open(peer, security).await.map(drop) {
-        Err(WireError::LoginFailed { error, .. }) => (error.failure, error.to_string()),
-        other => panic!("expected a failed login, not {other:?}"),
+        Err(WireError::AuthenticationFailed { error, .. }) => (error.failure, error.to_string()),
+        other => panic!("expected a failed authentication, not {other:?}"),
     }
 }
 
@@ -192,31 +195,31 @@ async fn refused_certificates_are_explained() {
     let cases = [
         (
             other.issue(&["localhost"], |_| {}),
-            LoginFailure::UnknownAuthority,
+            AuthenticationFailure::UnknownAuthority,
             "kafka.brokers_security.tls.ca",
         ),
         (
             authority.issue(&["localhost"], |params| {
                 params.not_after = date_time_ymd(2020, 1, 1)
             }),
-            LoginFailure::CertificateExpired,
+            AuthenticationFailure::CertificateExpired,
             "expired on 2020-01-01",
         ),
         (
             authority.issue(&["localhost"], |params| {
                 params.not_before = date_time_ymd(2100, 1, 1)
             }),
-            LoginFailure::CertificateExpired,
+            AuthenticationFailure::CertificateExpired,
             "clock",
         ),
         (
             authority.issue(&["kafka-1"], |_| {}),
-            LoginFailure::WrongHostName,
+            AuthenticationFailure::WrongHostName,
             "subjectAltName=DNS:localhost",
         ),
         (
             authority.issue(&[], |_| {}),
-            LoginFailure::WrongHostName,
+            AuthenticationFailure::WrongHostName,
             "only in the subject",
         ),
     ];
@@ -224,7 +227,7 @@ async fn refused_certificates_are_explained() {
     for (certificate, failure, words) in cases {
         let peer = tls_listener(&broker, &certificate, None).await;
         let security = security(Some(authority.tls()), None);
-        let (found, text) = login_error(&peer, &security).await;
+        let (found, text) = authentication_error(&peer, &security).await;
         println!("{text}");
         assert_eq!(found, failure, "{text}");
         assert!(text.contains(words), "{words}: {text}");
@@ -261,8 +264,8 @@ async fn certificates_that_java_accepts_are_accepted() {
     );
 
     assert_eq!(
-        login_error(&peer, &foreign).await.0,
-        LoginFailure::UnknownAuthority
+        authentication_error(&peer, &foreign).await.0,
+        AuthenticationFailure::UnknownAuthority
     );
 
     // A self-signed certificate that is marked as an authority, in the trust file itself.
@@ -271,9 +274,9 @@ async fn certificates_that_java_accepts_are_accepted() {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let own = (params.self_signed(&key).unwrap(), key);
     let peer = tls_listener(&broker, &own, None).await;
-    let (failure, text) = login_error(&peer, &security(Some(authority.tls()), None)).await;
+    let (failure, text) = authentication_error(&peer, &security(Some(authority.tls()), None)).await;
     assert!(
-        failure == LoginFailure::UnknownAuthority
+        failure == AuthenticationFailure::UnknownAuthority
             && text.contains("If the listener's certificate is self-signed")
     );
 
@@ -294,8 +297,12 @@ async fn missing_client_certificate_is_reported() {
         Some(&authority),
     )
     .await;
-    let (failure, text) = login_error(&peer, &security(Some(authority.tls()), None)).await;
-    assert_eq!(failure, LoginFailure::ClientCertificateRefused, "{text}");
+    let (failure, text) = authentication_error(&peer, &security(Some(authority.tls()), None)).await;
+    assert_eq!(
+        failure,
+        AuthenticationFailure::ClientCertificateRefused,
+        "{text}"
+    );
     assert!(text.contains("tls.cert"), "{text}");
     let (certificate, key) = authority.issue(&[], |_| {});
     let files = (
@@ -350,8 +357,8 @@ async fn unusable_files_are_named() {
             }),
             None,
         );
-        let (failure, text) = login_error(&nobody, &security).await;
-        assert_eq!(failure, LoginFailure::UnusableFile);
+        let (failure, text) = authentication_error(&nobody, &security).await;
+        assert_eq!(failure, AuthenticationFailure::UnusableFile);
         assert!(
             text.contains(words) && text.contains("kafka.brokers_security.tls."),
             "{words}: {text}"
@@ -361,9 +368,9 @@ async fn unusable_files_are_named() {
     }
 }
 
-/// Responds to a login with PLAIN. Returns whether the password was right, or `None` if the client
-/// has gone.
-async fn serve_plain_login(peer: &mut Peer, password: &str, session_ms: i64) -> Option<bool> {
+/// Responds to an authentication with PLAIN. Returns whether the password was right, or `None` if
+/// the client has gone.
+async fn serve_plain_sasl(peer: &mut Peer, password: &str, session_ms: i64) -> Option<bool> {
     let handshake = peer.request().await?;
     assert_eq!(handshake.key, Api::SaslHandshake.key());
     serve_plain_authentication(peer, handshake.correlation, password, session_ms).await
@@ -399,7 +406,7 @@ async fn serve_plain_authentication(
     Some(accepted)
 }
 
-fn plain_login(folder: &Path) -> SaslOptions {
+fn plain_sasl_options(folder: &Path) -> SaslOptions {
     SaslOptions {
         mechanism: SaslMechanism::Plain,
         user: "tanist".to_owned(),
@@ -410,14 +417,14 @@ fn plain_login(folder: &Path) -> SaslOptions {
 }
 
 #[tokio::test]
-async fn connection_logs_in_again_before_its_session_ends() {
-    let logins = Arc::new(AtomicU32::new(0));
-    let count = Arc::clone(&logins);
+async fn connection_reauthenticates_before_its_session_ends() {
+    let authentications = Arc::new(AtomicU32::new(0));
+    let count = Arc::clone(&authentications);
     let broker = FakeBroker::start(move |mut peer| {
         let count = Arc::clone(&count);
         async move {
             assert_eq!(
-                serve_plain_login(&mut peer, "right", 1_300).await,
+                serve_plain_sasl(&mut peer, "right", 1_300).await,
                 Some(true)
             );
             while let Some(request) = peer.request().await {
@@ -437,19 +444,19 @@ async fn connection_logs_in_again_before_its_session_ends() {
     std::fs::write(folder.path().join("password"), "right\n").unwrap();
     let connection = open(
         &broker.endpoint,
-        &security(None, Some(plain_login(folder.path()))),
+        &security(None, Some(plain_sasl_options(folder.path()))),
     )
     .await
     .unwrap();
     let deadline = clock::now() + PATIENCE;
 
-    while logins.load(Ordering::Relaxed) < 3 {
+    while authentications.load(Ordering::Relaxed) < 3 {
         let (first, second) = tokio::join!(connection.ping(PATIENCE), connection.ping(PATIENCE));
         assert!(first.is_ok() && second.is_ok(), "{first:?} {second:?}");
         assert!(
             clock::now() < deadline,
-            "only {} logins",
-            logins.load(Ordering::Relaxed)
+            "only {} authentications",
+            authentications.load(Ordering::Relaxed)
         );
     }
 
@@ -457,14 +464,14 @@ async fn connection_logs_in_again_before_its_session_ends() {
 }
 
 #[tokio::test]
-async fn refused_password_pauses_logins_until_its_file_changes() {
+async fn refused_password_pauses_attempts_until_its_file_changes() {
     let attempts = Arc::new(AtomicU32::new(0));
     let count = Arc::clone(&attempts);
     let broker = FakeBroker::start(move |mut peer| {
         let count = Arc::clone(&count);
         async move {
             count.fetch_add(1, Ordering::Relaxed);
-            if serve_plain_login(&mut peer, "new", 0).await == Some(true) {
+            if serve_plain_sasl(&mut peer, "new", 0).await == Some(true) {
                 peer.negotiate().await;
                 peer.hang().await;
             }
@@ -475,10 +482,10 @@ async fn refused_password_pauses_logins_until_its_file_changes() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("password");
     std::fs::write(&file, "old secret").unwrap();
-    let security = security(None, Some(plain_login(folder.path())));
+    let security = security(None, Some(plain_sasl_options(folder.path())));
     for _ in 0..10 {
-        let (failure, text) = login_error(&broker.endpoint, &security).await;
-        assert_eq!(failure, LoginFailure::CredentialsRefused);
+        let (failure, text) = authentication_error(&broker.endpoint, &security).await;
+        assert_eq!(failure, AuthenticationFailure::CredentialsRefused);
         assert!(
             text.contains("kafka.brokers_security.sasl.user") && !text.contains("old secret"),
             "{text}"
@@ -502,21 +509,21 @@ async fn refused_password_pauses_logins_until_its_file_changes() {
 #[tokio::test]
 async fn refused_renewal_is_not_reported_as_closed_connection() {
     let broker = FakeBroker::start(|mut peer| async move {
-        serve_plain_login(&mut peer, "right", 1_200).await;
+        serve_plain_sasl(&mut peer, "right", 1_200).await;
         peer.negotiate().await;
-        serve_plain_login(&mut peer, "revoked", 0).await;
+        serve_plain_sasl(&mut peer, "revoked", 0).await;
     })
     .await;
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("password"), "right").unwrap();
-    let security = security(None, Some(plain_login(folder.path())));
+    let security = security(None, Some(plain_sasl_options(folder.path())));
     let connection = open(&broker.endpoint, &security).await.unwrap();
     let end = tokio::time::timeout(PATIENCE, connection.closed())
         .await
         .unwrap();
     assert_eq!(
         end.reason,
-        CloseReason::LoginFailed(LoginFailure::CredentialsRefused)
+        CloseReason::AuthenticationFailed(AuthenticationFailure::CredentialsRefused)
     );
 
     assert_eq!(security.problems().len(), 1);

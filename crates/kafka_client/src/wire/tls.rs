@@ -25,10 +25,10 @@ use tokio_rustls::rustls::{
 };
 
 use super::security::{
-    FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions, file_content,
+    AuthenticationError, FileContents, HostNameCheck, SecurityOptions, TlsOptions, file_content,
 };
 use super::{Endpoint, SECTION, Security};
-use tanist_model::kafka::login::{CertificateExpiry, LoginFailure};
+use tanist_model::kafka::authentication::{AuthenticationFailure, CertificateExpiry};
 
 pub(super) use tokio_rustls::TlsConnector;
 
@@ -37,8 +37,9 @@ pub(super) fn connector(
     tls: &TlsOptions,
     files: &FileContents,
     expiry: &mut Vec<CertificateExpiry>,
-) -> Result<TlsConnector, LoginError> {
-    let unusable = |text: String| LoginError::new(LoginFailure::UnusableFile, text);
+) -> Result<TlsConnector, AuthenticationError> {
+    let unusable =
+        |text: String| AuthenticationError::new(AuthenticationFailure::UnusableFile, text);
     let mut certificates = |key: &str, path: &Path| {
         let content = file_content(files, key, path)?;
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
@@ -79,8 +80,8 @@ pub(super) fn connector(
     }
 
     let failed = |error: Error| {
-        LoginError::new(
-            LoginFailure::TlsFailed,
+        AuthenticationError::new(
+            AuthenticationFailure::TlsFailed,
             format!("TLS cannot be used: {error}"),
         )
     };
@@ -92,8 +93,8 @@ pub(super) fn connector(
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
             .build()
             .map_err(|error| {
-                LoginError::new(
-                    LoginFailure::TlsFailed,
+                AuthenticationError::new(
+                    AuthenticationFailure::TlsFailed,
                     format!("TLS cannot be used: {error}"),
                 )
             })?;
@@ -167,19 +168,22 @@ fn certificate_expiry(certificate: &CertificateDer<'_>, name: &str) -> Option<Ce
 
 /// Opens TLS on a new connection.
 ///
-/// Errors: `Ok(Err(_))` is a failed login, and `Err(_)` a failed connection.
+/// Errors: `Ok(Err(_))` is a failed authentication, and `Err(_)` a failed connection.
 pub(super) async fn connect(
     connector: &TlsConnector,
     security: &Security,
     peer: &Endpoint,
     stream: TcpStream,
-) -> io::Result<Result<TlsStream<TcpStream>, LoginError>> {
+) -> io::Result<Result<TlsStream<TcpStream>, AuthenticationError>> {
     let Ok(name) = ServerName::try_from(peer.host.clone()) else {
         let text = format!(
             "{:?} is not a valid host name: correct advertised.listeners",
             peer.host
         );
-        return Ok(Err(LoginError::new(LoginFailure::WrongHostName, text)));
+        return Ok(Err(AuthenticationError::new(
+            AuthenticationFailure::WrongHostName,
+            text,
+        )));
     };
 
     match connector.connect(name, stream).await {
@@ -209,12 +213,12 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
 ///
 /// In TLS 1.3, a listener refuses a client's certificate only after the client considers the
 /// connection open.
-pub(super) fn login_failure(error: &io::Error) -> Option<LoginFailure> {
+pub(super) fn authentication_failure(error: &io::Error) -> Option<AuthenticationFailure> {
     tls_error(error).map(|error| match error {
         Error::AlertReceived(alert) if refuses_certificate(*alert) => {
-            LoginFailure::ClientCertificateRefused
+            AuthenticationFailure::ClientCertificateRefused
         }
-        _ => LoginFailure::TlsFailed,
+        _ => AuthenticationFailure::TlsFailed,
     })
 }
 
@@ -234,7 +238,7 @@ fn refuses_certificate(alert: AlertDescription) -> bool {
 }
 
 /// Returns what to do if the listener refuses this node's certificate.
-pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
+pub(super) fn refused_certificate(options: &SecurityOptions) -> AuthenticationError {
     let own = options
         .tls
         .as_ref()
@@ -251,11 +255,11 @@ pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
         ),
     };
 
-    LoginError::new(LoginFailure::ClientCertificateRefused, text)
+    AuthenticationError::new(AuthenticationFailure::ClientCertificateRefused, text)
 }
 
 /// Returns what to do if the settings name no TLS, but the listener requires it.
-pub(super) fn required(options: &SecurityOptions) -> LoginError {
+pub(super) fn required(options: &SecurityOptions) -> AuthenticationError {
     let protocol = if options.sasl.is_some() {
         "SASL_SSL"
     } else {
@@ -264,11 +268,11 @@ pub(super) fn required(options: &SecurityOptions) -> LoginError {
     let text = format!(
         "the listener uses TLS: set {SECTION}.protocol to \"{protocol}\", or correct the port"
     );
-    LoginError::new(LoginFailure::TlsRequired, text)
+    AuthenticationError::new(AuthenticationFailure::TlsRequired, text)
 }
 
 /// Returns the cause of a failed TLS handshake, and what to do about it.
-fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginError {
+fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> AuthenticationError {
     let (failure, text) = match error {
         Error::InvalidCertificate(certificate) => {
             return explain_certificate(certificate, peer, options);
@@ -279,32 +283,32 @@ fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginEr
         Error::AlertReceived(
             AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion,
         ) => (
-            LoginFailure::TlsFailed,
+            AuthenticationFailure::TlsFailed,
             "the listener and this node have no TLS version or cipher in common: allow TLSv1.2 \
              or TLSv1.3 in the brokers' ssl.enabled.protocols"
                 .to_owned(),
         ),
         Error::InvalidMessage(_) => (
-            LoginFailure::NoTls,
+            AuthenticationFailure::NoTls,
             format!(
                 "the listener does not use TLS: correct the port, or set {SECTION}.protocol to \
                  the listener's"
             ),
         ),
         other => (
-            LoginFailure::TlsFailed,
+            AuthenticationFailure::TlsFailed,
             format!("the TLS connection failed ({other}): read the log of the broker"),
         ),
     };
 
-    LoginError::new(failure, text)
+    AuthenticationError::new(failure, text)
 }
 
 fn explain_certificate(
     error: &CertificateError,
     peer: &Endpoint,
     options: &SecurityOptions,
-) -> LoginError {
+) -> AuthenticationError {
     let host = &peer.host;
     let (failure, text) = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -317,7 +321,7 @@ fn explain_certificate(
                  certificate of its authority into a file, and set {SECTION}.tls.ca. If the \
                  listener's certificate is self-signed, write this certificate into the file"
             );
-            (LoginFailure::UnknownAuthority, text)
+            (AuthenticationFailure::UnknownAuthority, text)
         }
         CertificateError::ExpiredContext { not_after, .. } => {
             let text = format!(
@@ -325,7 +329,7 @@ fn explain_certificate(
                  this machine",
                 date(*not_after)
             );
-            (LoginFailure::CertificateExpired, text)
+            (AuthenticationFailure::CertificateExpired, text)
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
             let text = format!(
@@ -333,7 +337,7 @@ fn explain_certificate(
                  machine, or of the one that made the certificate",
                 date(*not_before)
             );
-            (LoginFailure::CertificateExpired, text)
+            (AuthenticationFailure::CertificateExpired, text)
         }
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
             let text = format!(
@@ -342,7 +346,7 @@ fn explain_certificate(
                  {SECTION}.tls.verify_hostname = false",
                 san_kind(host)
             );
-            (LoginFailure::WrongHostName, text)
+            (AuthenticationFailure::WrongHostName, text)
         }
         CertificateError::NotValidForNameContext { presented, .. } => {
             let text = format!(
@@ -352,15 +356,15 @@ fn explain_certificate(
                 presented.join(", "),
                 san_kind(host)
             );
-            (LoginFailure::WrongHostName, text)
+            (AuthenticationFailure::WrongHostName, text)
         }
         other => (
-            LoginFailure::TlsFailed,
+            AuthenticationFailure::TlsFailed,
             format!("the listener's certificate is not usable ({other}): issue it again"),
         ),
     };
 
-    LoginError::new(failure, text)
+    AuthenticationError::new(failure, text)
 }
 
 fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {

@@ -1,7 +1,7 @@
 //! Fetches tokens for OAUTHBEARER from an identity provider, with the grant `client_credentials`.
 //!
-//! The next token is fetched long before the last one expires, so that a login never waits for the
-//! identity provider.
+//! The next token is fetched long before the last one expires, so that authentication never waits
+//! for the identity provider.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use secrecy::SecretString;
 use serde::Deserialize;
 
 use super::SECTION;
-use super::security::{LoginError, SaslOptions};
-use tanist_model::kafka::login::LoginFailure;
+use super::security::{AuthenticationError, SaslOptions};
+use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_platform::clock;
 use tanist_platform::http_client::{http_client, read_body, root_cause};
 
@@ -66,7 +66,7 @@ pub(super) struct Token {
 /// Why there is no token, and when to try again. `None` means soon.
 #[derive(Debug)]
 pub(super) struct FetchError {
-    pub(super) error: LoginError,
+    pub(super) error: AuthenticationError,
     pub(super) retry_after: Option<Duration>,
 }
 
@@ -89,7 +89,7 @@ pub(super) async fn fetch(
     secret: &[u8],
 ) -> Result<Token, FetchError> {
     let soon = |text: String| FetchError {
-        error: LoginError::new(LoginFailure::NoToken, text),
+        error: AuthenticationError::new(AuthenticationFailure::NoToken, text),
         retry_after: None,
     };
     let unreachable = |error: reqwest::Error| {
@@ -155,7 +155,7 @@ fn form(options: &TokenOptions) -> String {
 
 async fn client(options: &TokenOptions) -> Result<Client, FetchError> {
     let unusable = |text: String| FetchError {
-        error: LoginError::new(LoginFailure::UnusableFile, text),
+        error: AuthenticationError::new(AuthenticationFailure::UnusableFile, text),
         retry_after: Some(REFUSED_RETRY_AFTER),
     };
     let builder = http_client(&options.url).timeout(FETCH_TIMEOUT);
@@ -214,7 +214,7 @@ fn refusal(
     {
         let text = format!("the identity provider at {url} has a problem ({reason}): read its log");
         return FetchError {
-            error: LoginError::new(LoginFailure::NoToken, text),
+            error: AuthenticationError::new(AuthenticationFailure::NoToken, text),
             retry_after: None,
         };
     }
@@ -227,7 +227,7 @@ fn refusal(
         sasl.password_file.display()
     );
     FetchError {
-        error: LoginError::new(LoginFailure::NoToken, text),
+        error: AuthenticationError::new(AuthenticationFailure::NoToken, text),
         retry_after: Some(REFUSED_RETRY_AFTER),
     }
 }

@@ -49,12 +49,12 @@ pub(super) async fn dial(
     security: &Security,
     within: Duration,
 ) -> Result<Box<dyn ByteStream>, WireError> {
-    let login_failed = |error| WireError::LoginFailed {
+    let authentication_failed = |error| WireError::AuthenticationFailed {
         peer: peer.clone(),
         error,
     };
     let deadline = clock::now() + within;
-    let credentials = security.credentials().map_err(login_failed)?;
+    let credentials = security.credentials().map_err(authentication_failed)?;
     let stream = dial_tcp(peer, within).await?;
     let Some(connector) = credentials
         .as_ref()
@@ -66,7 +66,7 @@ pub(super) async fn dial(
     let opening = tls::connect(connector, security, peer, stream);
     match tokio::time::timeout_at(deadline.into(), opening).await {
         Ok(Ok(Ok(stream))) => Ok(Box::new(stream)),
-        Ok(Ok(Err(error))) => Err(login_failed(error)),
+        Ok(Ok(Err(error))) => Err(authentication_failed(error)),
         Ok(Err(error)) => Err(WireError::ClosedEarly {
             peer: peer.clone(),
             why: CloseReason::of(&error),

@@ -306,7 +306,7 @@ impl<N: Network> Pinger<'_, N> {
     async fn report_closed(&self, error: Cause) {
         self.note_silence();
         match error {
-            // This node closed the connection itself, for example because it could not log in
+            // This node closed the connection itself, for example because it could not authenticate
             // again.
             Cause::Other(error) => self.report_unavailable(error).await,
             _ => self.report_event(ConnectionEvent::Closed).await,
@@ -316,8 +316,8 @@ impl<N: Network> Pinger<'_, N> {
     /// Reports what a failed connection attempt or ping says about the broker.
     ///
     /// Only refusals and timeouts count against the broker. Any other error, such as a failed
-    /// login, may be a problem of Tanist that all three nodes share. Counting it could start a
-    /// failover of a healthy broker, so it makes the broker unknown instead (invariant 5).
+    /// authentication, may be a problem of Tanist that all three nodes share. Counting it could
+    /// start a failover of a healthy broker, so it makes the broker unknown instead (invariant 5).
     /// The tracker decides what a missing route or an early close means.
     async fn report_failed(&self, error: Cause, began: Timestamp) {
         self.note_silence();

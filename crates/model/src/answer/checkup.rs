@@ -73,7 +73,8 @@ pub enum AddressProblem {
     /// There is no connection, for this reason.
     Unreachable(String),
     /// The broker refuses the user, password or token, and gives this reason.
-    LoginRefused(String),
+    #[serde(rename = "login_refused")]
+    AuthenticationRefused(String),
     /// This broker responds instead.
     OtherBroker(BrokerId),
     /// Any other error, for example of TLS.

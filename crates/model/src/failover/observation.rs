@@ -15,7 +15,7 @@ use crate::basics::ids::{
 use crate::basics::json::{is_default, schema_as};
 use crate::basics::time::{Millis, OptionalMillis, Timestamp};
 use crate::change::recovery::SurvivingReplica;
-use crate::kafka::login::LoginFailure;
+use crate::kafka::authentication::AuthenticationFailure;
 use crate::kafka::lost_records::{EpochEndsReading, EpochQuery};
 use crate::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingReassignment};
 
@@ -227,8 +227,9 @@ pub enum ProbeError {
     NotTried,
     /// Kafka refused the request. The broker itself works.
     Denied,
-    /// This node could not log in. The broker itself may work.
-    LoginFailed(LoginFailure),
+    /// This node could not authenticate. The broker itself may work.
+    #[serde(rename = "login_failed")]
+    AuthenticationFailed(AuthenticationFailure),
     /// The connection was accepted, and closed before the first response. A proxy that cannot reach
     /// its broker does that, and so does a healthy broker with too many connections.
     ClosedEarly,

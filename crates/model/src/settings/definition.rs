@@ -16,7 +16,7 @@ use super::alert_level::AlertLevel;
 use super::mode::Mode;
 use super::topic::parse_bytes;
 use crate::basics::ids::{ClusterId, NodeId};
-use crate::kafka::login::SaslMechanism;
+use crate::kafka::authentication::SaslMechanism;
 
 /// A setting with its current value.
 pub struct Setting<'a> {

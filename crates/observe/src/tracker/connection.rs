@@ -417,10 +417,10 @@ impl BrokerConnection {
     /// The probe failed for a reason that says nothing about the broker. This does not count as
     /// silence.
     ///
-    /// A failed login, for example, can hit all nodes at once while the broker serves its clients.
-    /// If it counted as silence, the nodes would agree on a failure of a healthy broker. So the
-    /// broker is unknown, not failed (invariant 5). If it does fail meanwhile, a later probe or
-    /// Kafka itself has to notice that.
+    /// A failed authentication, for example, can hit all nodes at once while the broker serves its
+    /// clients. If it counted as silence, the nodes would agree on a failure of a healthy broker.
+    /// So the broker is unknown, not failed (invariant 5). If it does fail meanwhile, a later probe
+    /// or Kafka itself has to notice that.
     pub(super) fn probe_failed(&mut self, at: Timestamp, error: ProbeError) {
         self.silent_since = at;
         self.refusals = 0;

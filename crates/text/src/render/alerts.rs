@@ -16,8 +16,8 @@ use crate::{Text, text};
 
 pub use affected::AffectedPartitions;
 pub use brokers::{
-    controllers_down, keeps_failing, logins_refused, new_connections_fail, pauses, recovered,
-    slow_brokers,
+    authentication_refused, controllers_down, keeps_failing, new_connections_fail, pauses,
+    recovered, slow_brokers,
 };
 pub use changes::{
     broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change,
@@ -32,9 +32,9 @@ pub use partitions::{
     no_replica_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 pub use tanist::{
-    audit_copies_differ, audit_log_rebuilt, audit_records_lost, broken_certificate_files,
-    certificate_expired, certificate_expires, changes_denied, controller_unreachable,
-    duplicate_node, empty_nodes_wait, faulted_node, hidden_partitions, login_failed,
+    audit_copies_differ, audit_log_rebuilt, audit_records_lost, authentication_failed,
+    broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
+    controller_unreachable, duplicate_node, empty_nodes_wait, faulted_node, hidden_partitions,
     missing_readings, no_majority, nodes_abstain, nothing_recorded, paused_for_long, silent_node,
     slow_commits, two_trios,
 };

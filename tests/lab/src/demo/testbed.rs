@@ -14,7 +14,7 @@ use crate::admin::TopicPlan;
 use crate::audit_records::{self, parse_entries};
 use crate::client::{FinalRead, LoadOptions, Probe, SteadyLoad, final_read};
 use crate::cluster::Cluster;
-use crate::options::{ClusterOptions, Login};
+use crate::options::{Authentication, ClusterOptions};
 use crate::trio::{CommandOutput, Trio, TrioOptions};
 use crate::wait::Wait;
 use crate::{BrokerId, Fault, LabError, Listener, ModelServer, TANIST_NODES};
@@ -23,7 +23,7 @@ use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{IncidentId, TopicId};
 use tanist_model::failover::plan::Origin;
 use tanist_model::failover::review::ReviewAnswer;
-use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::kafka::authentication::SaslMechanism;
 use tanist_platform::clock;
 use tanist_text::render::review_lines;
 
@@ -67,11 +67,11 @@ impl DemoTestbed {
         };
 
         let secured = TANIST_NODES.into_iter().filter(|_| args.secure);
-        let logins = secured
-            .map(|node| (node, Login::Sasl(SaslMechanism::ScramSha512)))
+        let authentications = secured
+            .map(|node| (node, Authentication::Sasl(SaslMechanism::ScramSha512)))
             .collect();
         let start_cluster = Cluster::start(ClusterOptions {
-            logins,
+            authentications,
             ..ClusterOptions::default()
         });
         let (model, cluster) = tokio::join!(start_model, start_cluster);
@@ -138,7 +138,7 @@ impl DemoTestbed {
         );
         if args.secure {
             println!(
-                "Tanist logs in to all brokers over SASL_SSL with SCRAM-SHA-512.\n\
+                "Tanist authenticates to all brokers over SASL_SSL with SCRAM-SHA-512.\n\
                  The demo's own clients, and the brokers among themselves, use plain text on this \
                  machine."
             );

@@ -1,5 +1,5 @@
-//! The texts of the alerts about brokers that pause, respond slowly, refuse logins or connections,
-//! or have recovered, and about Kafka's controllers.
+//! The texts of the alerts about brokers that pause, respond slowly, refuse authentication or
+//! connections, or have recovered, and about Kafka's controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::ProbeError;
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 
 use super::{AlertText, ENDS_SOON};
 use crate::render::formatting::{duration_text, join_and};
@@ -121,20 +121,20 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
     )
 }
 
-/// Describes brokers that refuse a login which others accept, and get no more writes.
-pub fn logins_refused(brokers: &BTreeMap<BrokerId, LoginFailure>) -> AlertText {
+/// Describes brokers that refuse credentials which others accept, and get no more writes.
+pub fn authentication_refused(brokers: &BTreeMap<BrokerId, AuthenticationFailure>) -> AlertText {
     let names = join_and(brokers.keys());
     let reasons: BTreeSet<&str> = brokers.values().map(|failure| failure.name()).collect();
 
-    let title = format!("writes to {names} have stopped, and logins fail there");
+    let title = format!("writes to {names} have stopped, and authentication fails there");
     let details = vec![
         text!(
-            "Tanist cannot log in to {names} ({}), but other brokers accept the same login. \
-             Clients are probably refused too.",
+            "Tanist cannot authenticate to {names} ({}), but other brokers accept the same \
+             credentials. Clients are probably refused too.",
             join_and(reasons)
         ),
-        "Tanist starts no failover, because a failed login does not prove that a broker has \
-         failed."
+        "Tanist starts no failover, because a failed authentication does not prove that a broker \
+         has failed."
             .into(),
         text!(
             "Look for the reason in the log of {names}. Compare the users, the certificates and \
@@ -145,18 +145,20 @@ pub fn logins_refused(brokers: &BTreeMap<BrokerId, LoginFailure>) -> AlertText {
 }
 
 /// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether
-/// no other broker works. `login_failures` are the texts about this from [`super::login_failed`].
+/// no other broker works. `authentication_failures` are the texts about this from
+/// [`super::authentication_failed`].
 pub fn new_connections_fail(
     brokers: &BTreeMap<BrokerId, ProbeError>,
     concerns_all: bool,
-    login_failures: BTreeSet<String>,
+    authentication_failures: BTreeSet<String>,
 ) -> AlertText {
     let title = match concerns_all {
         true => "new connections to all brokers fail".to_owned(),
         false => format!("new connections to {} fail", join_and(brokers.keys())),
     };
-    let has_expired =
-        |error: &ProbeError| *error == ProbeError::LoginFailed(LoginFailure::CertificateExpired);
+    let has_expired = |error: &ProbeError| {
+        *error == ProbeError::AuthenticationFailed(AuthenticationFailure::CertificateExpired)
+    };
     let next_step = if brokers.values().any(has_expired) {
         "The certificates of the brokers have expired. Renew them now."
     } else {
@@ -170,7 +172,7 @@ pub fn new_connections_fail(
     let details = [consequence, next_step]
         .map(str::to_owned)
         .into_iter()
-        .chain(login_failures)
+        .chain(authentication_failures)
         .map(Text::from)
         .collect();
     AlertText::new(title, details)

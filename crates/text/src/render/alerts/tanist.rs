@@ -209,10 +209,10 @@ pub fn hidden_partitions(hidden: &HiddenPartitions) -> AlertText {
     )
 }
 
-/// Describes nodes that cannot log in to Kafka. Each reason also says what to do.
+/// Describes nodes that cannot authenticate to Kafka. Each reason also says what to do.
 ///
-/// `only_at` are the brokers that refuse the login, if others accept it.
-pub fn login_failed<'a>(
+/// `only_at` are the brokers that refuse the credentials, if others accept them.
+pub fn authentication_failed<'a>(
     nodes: &BTreeSet<NodeId>,
     reasons: BTreeSet<String>,
     only_at: impl IntoIterator<Item = &'a BrokerId>,
@@ -220,13 +220,13 @@ pub fn login_failed<'a>(
     let names = join_and(only_at);
     let hint = (!names.is_empty()).then(|| {
         format!(
-            "Other brokers accept this login, so read the log of {names} before you change \
+            "Other brokers accept these credentials, so read the log of {names} before you change \
              Tanist's settings."
         )
     });
     let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
     AlertText::new(
-        format!("{} cannot log in to Kafka", join_and(nodes)),
+        format!("{} cannot authenticate to Kafka", join_and(nodes)),
         hint.into_iter()
             .chain(reasons)
             .chain([consequence])

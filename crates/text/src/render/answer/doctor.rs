@@ -133,9 +133,9 @@ fn unusable_broker(broker: BrokerId, unusable: &UnusableBroker) -> String {
              it runs, and its advertised.listeners.",
             escape(why)
         ),
-        AddressProblem::LoginRefused(why) => format!(
-            "{broker} at {address} refuses a login that another broker accepts ({}). Read the log \
-             of {broker}, and compare its SASL settings with those of the other brokers.",
+        AddressProblem::AuthenticationRefused(why) => format!(
+            "{broker} at {address} refuses credentials that another broker accepts ({}). Read the \
+             log of {broker}, and compare its SASL settings with those of the other brokers.",
             escape(why)
         ),
         AddressProblem::OtherBroker(other) => format!(

@@ -542,7 +542,7 @@ mod tests {
             ..Notification::new(key, level, &format!("{key} fails"), 0)
         };
         let alerts = vec![
-            alert("login", AlertLevel::Page),
+            alert("authentication", AlertLevel::Page),
             alert("n3", AlertLevel::Ticket),
         ];
         let overview = overview(
@@ -557,7 +557,7 @@ mod tests {
 
         assert_eq!(
             lines(&overview),
-            "Login fails.|Since 00:00:00 UTC.|Check login."
+            "Authentication fails.|Since 00:00:00 UTC.|Check authentication."
         );
         assert_eq!(overview.alerts, [("n3".to_owned(), "n3 fails.".to_owned())]);
     }

@@ -89,14 +89,14 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
 
     if user == ANONYMOUS {
         text.push_str(
-            "# Every program without a login is User:ANONYMOUS. Add --allow-host ADDRESS for \
-             each Tanist machine.\n",
+            "# Every program that does not authenticate is User:ANONYMOUS. Add --allow-host \
+             ADDRESS for each Tanist machine.\n",
         );
     }
 
     text.push_str(&list(&|grant| acl_command(bootstrap, user, grant)));
     text.push_str(&format!(
-        "\n# The same for Strimzi. Add the type of login to spec.authentication.\n\
+        "\n# The same for Strimzi. Add the type of authentication to spec.authentication.\n\
          apiVersion: kafka.strimzi.io/v1\n\
          kind: KafkaUser\n\
          metadata:\n  name: {}\n  labels:\n    strimzi.io/cluster: my-cluster\n\
@@ -318,7 +318,7 @@ mod tests {
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic audit- --resource-pattern-type prefixed --operation Read
 
-            # The same for Strimzi. Add the type of login to spec.authentication.
+            # The same for Strimzi. Add the type of authentication to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
             kind: KafkaUser
             metadata:
@@ -376,7 +376,7 @@ mod tests {
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation Read
 
-            # The same for Strimzi. Add the type of login to spec.authentication.
+            # The same for Strimzi. Add the type of authentication to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
             kind: KafkaUser
             metadata:
@@ -420,7 +420,7 @@ mod tests {
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation Read
 
-            # The same for Strimzi. Add the type of login to spec.authentication.
+            # The same for Strimzi. Add the type of authentication to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
             kind: KafkaUser
             metadata:

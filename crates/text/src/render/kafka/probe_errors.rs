@@ -118,8 +118,8 @@ pub(crate) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
              missing permissions"
                 .to_owned()
         }
-        ProbeError::LoginFailed(_) => {
-            "this node cannot log in; \"Problems of this node\" says what to do".to_owned()
+        ProbeError::AuthenticationFailed(_) => {
+            "this node cannot authenticate; \"Problems of this node\" says what to do".to_owned()
         }
         ProbeError::ClosedEarly => {
             format!("check that the broker runs; then {CLOSED_EARLY_REMEDY}")
@@ -156,7 +156,7 @@ pub(crate) fn probe_error_name(why: ProbeError) -> &'static str {
     match why {
         ProbeError::NotTried => "not tried yet",
         ProbeError::Denied => "access denied",
-        ProbeError::LoginFailed(failure) => failure.name(),
+        ProbeError::AuthenticationFailed(failure) => failure.name(),
         ProbeError::ClosedEarly => "accepted and closed",
         ProbeError::NoRoute => "no route",
         ProbeError::Local => "local error",

@@ -18,7 +18,7 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::fixture::{ORDERS, PLAN, b, orders};
-use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_model::kafka::metadata::{
     BrokerState, ClusterMetadata, PartitionSet, Registration, Topic,
 };
@@ -352,7 +352,7 @@ fn failing_new_connections_are_explained() {
         "#]],
     );
 
-    let expired = ProbeError::LoginFailed(LoginFailure::CertificateExpired);
+    let expired = ProbeError::AuthenticationFailed(AuthenticationFailure::CertificateExpired);
     shows(
         &new_connections_fail(&failing(expired), true, BTreeSet::new()),
         &expect![[r#"

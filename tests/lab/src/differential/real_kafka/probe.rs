@@ -314,7 +314,7 @@ fn read_error(error: &WireError) -> ReadError {
         WireError::Refused { code, .. } | WireError::Denied { code, .. } => refusal(*code),
         WireError::Unreachable { .. }
         | WireError::ClosedEarly { .. }
-        | WireError::LoginFailed { .. }
+        | WireError::AuthenticationFailed { .. }
         | WireError::Closed { .. }
         | WireError::Unsupported { .. }
         | WireError::Malformed { .. }

@@ -1,7 +1,7 @@
-//! Logs in with SASL: on a new connection, and again before the session ends (KIP-368).
+//! Authenticates with SASL: on a new connection, and again before the session ends (KIP-368).
 //!
 //! Kafka carries SASL's messages in its own requests: `SaslHandshake` names the mechanism, and each
-//! `SaslAuthenticate` contains one message. Kafka accepts no other request until the login is
+//! `SaslAuthenticate` contains one message. Kafka accepts no other request until authentication is
 //! complete, so the task of the connection sends them itself.
 
 use std::num::NonZeroU32;
@@ -23,11 +23,11 @@ use secrecy::{ExposeSecret as _, SecretString};
 use super::connection::{Decoded, Decoder, encode_frame, read_response};
 use super::link::Link;
 use super::reader::{Malformed, Reader};
-use super::security::{Credentials, LoginError, SaslOptions};
+use super::security::{AuthenticationError, Credentials, SaslOptions};
 use super::{Api, CloseReason, Endpoint, ResponseError, SECTION, Security};
-use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
+use tanist_model::kafka::authentication::{AuthenticationFailure, SaslMechanism};
 
-/// Kafka's Java client reserves the highest correlation IDs for logins, too. Ordinary requests
+/// Kafka's Java client reserves the highest correlation IDs for SASL, too. Ordinary requests
 /// never reach them.
 const CORRELATION: i32 = i32::MAX;
 
@@ -38,33 +38,33 @@ const ITERATIONS_MAX: u32 = 100_000;
 /// Limits texts that the broker sends.
 const REASON_CHARS_MAX: usize = 300;
 
-/// Kafka accepts one login per second on a connection.
+/// Kafka accepts one authentication per second on a connection.
 const SESSION_MIN: Duration = Duration::from_millis(1_100);
 
-/// Who logs in, and where.
+/// Who authenticates, and where.
 #[derive(Debug, Clone)]
-pub(super) struct Login {
+pub(super) struct SaslAuthenticator {
     security: Security,
     peer: Endpoint,
     client_id: StrBytes,
 }
 
-/// Why a login did not succeed.
+/// Why authentication did not succeed.
 #[derive(Debug)]
-pub(super) enum LoginEnd {
+pub(super) enum AuthenticationEnd {
     /// The connection has closed.
     Closed(CloseReason),
-    Failed(LoginError),
+    Failed(AuthenticationError),
 }
 
-impl From<CloseReason> for LoginEnd {
+impl From<CloseReason> for AuthenticationEnd {
     fn from(reason: CloseReason) -> Self {
         Self::Closed(reason)
     }
 }
 
-impl From<LoginError> for LoginEnd {
-    fn from(error: LoginError) -> Self {
+impl From<AuthenticationError> for AuthenticationEnd {
+    fn from(error: AuthenticationError) -> Self {
         Self::Failed(error)
     }
 }
@@ -76,7 +76,7 @@ pub(super) struct AuthenticateResponse {
     session: Option<Duration>,
 }
 
-impl Login {
+impl SaslAuthenticator {
     pub(super) fn new(security: &Security, peer: &Endpoint, client_id: &StrBytes) -> Self {
         Self {
             security: security.clone(),
@@ -85,7 +85,7 @@ impl Login {
         }
     }
 
-    /// Returns whether the listener may require a login that the settings do not mention.
+    /// Returns whether the listener may require authentication that the settings do not mention.
     pub(super) fn may_be_missing(&self) -> bool {
         self.security.may_lack_sasl()
     }
@@ -95,14 +95,15 @@ impl Login {
         self.security.record_service();
     }
 
-    /// Remembers a failed login, so that `tanist status` shows it and the next attempt waits.
-    pub(super) fn record_failure(&self, error: &LoginError) {
+    /// Remembers a failed authentication, so that `tanist status` shows it and the next attempt
+    /// waits.
+    pub(super) fn record_failure(&self, error: &AuthenticationError) {
         self.security.record_failure(&self.peer, error);
     }
 
-    /// Logs in if the listener requires it. Returns after which time to do it again, if the
+    /// Authenticates if the listener requires it. Returns after which time to do it again, if the
     /// listener limits the session.
-    pub(super) async fn run(&self, link: &mut Link) -> Result<Option<Duration>, LoginEnd> {
+    pub(super) async fn run(&self, link: &mut Link) -> Result<Option<Duration>, AuthenticationEnd> {
         let Some(sasl) = self.security.options().and_then(|all| all.sasl.as_ref()) else {
             return Ok(None);
         };
@@ -137,7 +138,7 @@ impl Login {
                 .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
                 .await?;
             if let Some(code) = response.error {
-                return Err(refused_login(code, response.message.as_deref(), sasl).into());
+                return Err(refused_authentication(code, response.message.as_deref(), sasl).into());
             }
 
             if sasl.mechanism == SaslMechanism::OauthBearer && !response.body.message.is_empty() {
@@ -158,14 +159,14 @@ impl Login {
         Ok(lifetime.map(renewal_delay))
     }
 
-    /// Ends a login whose token was refused. The broker gives the reason, and the error code only
-    /// after one more message.
+    /// Ends an authentication whose token was refused. The broker gives the reason, and the error
+    /// code only after one more message.
     async fn refused_token(
         &self,
         link: &mut Link,
         reason: &[u8],
         sasl: &SaslOptions,
-    ) -> Result<LoginError, LoginEnd> {
+    ) -> Result<AuthenticationError, AuthenticationEnd> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(&[1]));
         let response = self
             .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
@@ -186,7 +187,7 @@ impl Login {
         let code = response
             .error
             .unwrap_or(ResponseError::SaslAuthenticationFailed);
-        Ok(refused_login(code, status.as_deref(), sasl))
+        Ok(refused_authentication(code, status.as_deref(), sasl))
     }
 
     async fn ask<T>(
@@ -195,9 +196,10 @@ impl Login {
         api: Api,
         request: &impl Encodable,
         decode: Decoder<T>,
-    ) -> Result<Decoded<T>, LoginEnd> {
+    ) -> Result<Decoded<T>, AuthenticationEnd> {
         let version = api.versions().max;
-        let invalid = |what: String| LoginError::new(LoginFailure::InvalidResponse, what);
+        let invalid =
+            |what: String| AuthenticationError::new(AuthenticationFailure::InvalidResponse, what);
         let frame = encode_frame(api, version, CORRELATION, &self.client_id, request)
             .map_err(|error| invalid(format!("cannot encode {api}: {error:#}")))?;
         let response = link.exchange(CORRELATION, frame).await?;
@@ -211,7 +213,7 @@ impl Login {
 }
 
 /// Returns a random time between 85 and 95 % of the session, like Kafka's Java client. So not all
-/// connections log in again at the same moment.
+/// connections reauthenticate at the same moment.
 fn renewal_delay(session: Duration) -> Duration {
     let percent = u32::try_from(uuid::Uuid::new_v4().as_u128() % 11)
         .unwrap_or_default()
@@ -223,13 +225,14 @@ fn start_session(
     sasl: &SaslOptions,
     credentials: Arc<Credentials>,
     token: Option<SecretString>,
-) -> Result<Session, LoginError> {
+) -> Result<Session, AuthenticationError> {
     let user = UserCallback {
         sasl: sasl.clone(),
         credentials,
         token,
     };
-    let unsupported = |what: String| LoginError::new(LoginFailure::MechanismNotOffered, what);
+    let unsupported =
+        |what: String| AuthenticationError::new(AuthenticationFailure::MechanismNotOffered, what);
     let config = SASLConfig::builder()
         .with_default_mechanisms()
         .with_callback(user)
@@ -242,31 +245,39 @@ fn start_session(
         .map_err(|e| unsupported(e.to_string()))
 }
 
-fn refused_handshake(code: ResponseError, offered: &[String], sasl: &SaslOptions) -> LoginError {
+fn refused_handshake(
+    code: ResponseError,
+    offered: &[String],
+    sasl: &SaslOptions,
+) -> AuthenticationError {
     let name = sasl.mechanism.name();
     match code {
-        ResponseError::UnsupportedSaslMechanism => LoginError::new(
-            LoginFailure::MechanismNotOffered,
+        ResponseError::UnsupportedSaslMechanism => AuthenticationError::new(
+            AuthenticationFailure::MechanismNotOffered,
             format!(
                 "the listener offers {}, but not {name}: correct {SECTION}.sasl.mechanism",
                 offered.join(", ")
             ),
         ),
-        ResponseError::IllegalSaslState => LoginError::new(
-            LoginFailure::NoSasl,
+        ResponseError::IllegalSaslState => AuthenticationError::new(
+            AuthenticationFailure::NoSasl,
             format!(
-                "the listener has no login with SASL: correct the port, or set \
+                "the listener has no SASL authentication: correct the port, or set \
                  {SECTION}.protocol to the listener's"
             ),
         ),
-        code => LoginError::new(
-            LoginFailure::InvalidResponse,
-            format!("the broker refuses to begin the login ({code})"),
+        code => AuthenticationError::new(
+            AuthenticationFailure::InvalidResponse,
+            format!("the broker refuses to begin authentication ({code})"),
         ),
     }
 }
 
-fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions) -> LoginError {
+fn refused_authentication(
+    code: ResponseError,
+    message: Option<&str>,
+    sasl: &SaslOptions,
+) -> AuthenticationError {
     let reason: String = message
         .unwrap_or_default()
         .chars()
@@ -283,7 +294,7 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
             "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the \
              brokers' sasl.oauthbearer settings, and check the clocks"
         );
-        return LoginError::credentials_refused(reason, text);
+        return AuthenticationError::credentials_refused(reason, text);
     }
 
     let hint = match sasl.mechanism {
@@ -300,19 +311,19 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
         sasl.password_file.display()
     );
 
-    LoginError::credentials_refused(reason, text)
+    AuthenticationError::credentials_refused(reason, text)
 }
 
-fn sasl_error(error: &SessionError) -> LoginError {
+fn sasl_error(error: &SessionError) -> AuthenticationError {
     match error {
-        SessionError::MutualAuthenticationFailed => LoginError::new(
-            LoginFailure::BrokerNotAuthentic,
-            "the other side accepted the login without knowing the password, so it may not be \
-             your broker: check the address and the network",
+        SessionError::MutualAuthenticationFailed => AuthenticationError::new(
+            AuthenticationFailure::BrokerNotAuthentic,
+            "the other side accepted the credentials without knowing the password, so it may not \
+             be your broker: check the address and the network",
         ),
-        other => LoginError::new(
-            LoginFailure::InvalidResponse,
-            format!("the login failed ({other})"),
+        other => AuthenticationError::new(
+            AuthenticationFailure::InvalidResponse,
+            format!("authentication failed ({other})"),
         ),
     }
 }

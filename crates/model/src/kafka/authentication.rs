@@ -1,4 +1,4 @@
-//! How Tanist logs in to Kafka, and why a login can fail.
+//! How Tanist authenticates to Kafka, and why authentication can fail.
 
 use std::time::Duration;
 
@@ -32,13 +32,13 @@ impl SaslMechanism {
     }
 }
 
-/// Why a node could not log in to a broker or controller. None of these reasons means that the
-/// broker has failed.
+/// Why a node could not authenticate to a broker or controller. None of these reasons means that
+/// the broker has failed.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum LoginFailure {
+pub enum AuthenticationFailure {
     /// A file with a certificate, a key or a password cannot be used.
     UnusableFile,
     /// The listener uses TLS, but the settings do not.
@@ -55,9 +55,9 @@ pub enum LoginFailure {
     WrongHostName,
     /// The listener refuses this node's certificate, or requires one.
     ClientCertificateRefused,
-    /// The listener requires a login with SASL, but the settings name none.
+    /// The listener requires SASL authentication, but the settings name none.
     SaslRequired,
-    /// The settings name a login with SASL, but the listener has none.
+    /// The settings name SASL authentication, but the listener has none.
     NoSasl,
     /// The listener does not offer the SASL mechanism.
     MechanismNotOffered,
@@ -67,12 +67,12 @@ pub enum LoginFailure {
     NoToken,
     /// The broker could not prove that it knows the password.
     BrokerNotAuthentic,
-    /// The broker did not follow the protocol of the login.
+    /// The broker did not follow the authentication protocol.
     #[serde(rename = "invalid_answer")]
     InvalidResponse,
 }
 
-impl LoginFailure {
+impl AuthenticationFailure {
     /// Returns a short name for people.
     pub fn name(self) -> &'static str {
         match self {
@@ -87,10 +87,10 @@ impl LoginFailure {
             Self::SaslRequired => "SASL required",
             Self::NoSasl => "no SASL",
             Self::MechanismNotOffered => "SASL mechanism not offered",
-            Self::CredentialsRefused => "login refused",
+            Self::CredentialsRefused => "credentials refused",
             Self::NoToken => "no token",
             Self::BrokerNotAuthentic => "broker not authentic",
-            Self::InvalidResponse => "invalid response to login",
+            Self::InvalidResponse => "invalid response during authentication",
         }
     }
 }
@@ -106,10 +106,10 @@ pub struct CertificateExpiry {
     pub lifetime: Duration,
 }
 
-/// Why a node cannot log in to Kafka or to the other nodes, or change Kafka, or will soon be unable
-/// to. Each text also says what to do.
+/// Why a node cannot authenticate to Kafka or to the other nodes, or change Kafka, or will soon be
+/// unable to. Each text also says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-pub struct LoginProblems {
+pub struct AuthenticationProblems {
     pub failures: Vec<String>,
     pub expiring_certificates: Vec<String>,
     /// At least one of `expiring_certificates` has expired already.
