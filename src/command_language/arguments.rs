@@ -331,7 +331,8 @@ enum CommandArguments {
     },
     /// Give a broker its leadership back, after `tanist failover` or a failure
     ///
-    /// After a failure, this is `tanist undo` for the broker's incident, with the usual trial.
+    /// After a failure, this is `tanist undo` for the broker's incident, with the usual canary
+    /// partition.
     ///
     /// For several brokers after `tanist failover`: tanist change failback b2 b3
     Failback {

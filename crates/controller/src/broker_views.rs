@@ -72,8 +72,8 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let outage = snapshot.outage(broker.id);
 
     // An outage stays open until the failback, so a lag can be much younger, and have another cause.
-    let has_recovered =
-        outage.is_some_and(|outage| matches!(outage.phase, Phase::Recovering | Phase::OnTrial(_)));
+    let has_recovered = outage
+        .is_some_and(|outage| matches!(outage.phase, Phase::Recovering | Phase::LeadsCanary(_)));
     let lags = broker.state == BrokerState::Active && broker.is_lagging();
 
     // It responds and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut

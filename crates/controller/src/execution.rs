@@ -16,7 +16,7 @@ use super::state::returns_leadership;
 use lag_read::LagRead;
 use loss_count::LossCount;
 use tanist_failover::guard::{LossBudget, recheck};
-use tanist_failover::timing::{REPLICATED_WITHIN, TRIAL_TIMEOUT};
+use tanist_failover::timing::{CANARY_TIMEOUT, REPLICATED_WITHIN};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -116,9 +116,9 @@ enum ExecutionPhase {
         since: Timestamp,
         due_at: Timestamp,
     },
-    /// The first partition of a failback has moved at this time. `failover/trial.rs` judges its new
-    /// leader.
-    AwaitingTrial(Timestamp),
+    /// The first partition of a failback has moved at this time. `failover/canary.rs` judges its
+    /// new leader.
+    AwaitingCanary(Timestamp),
     /// The record that extends the intent is being committed.
     AwaitingExtension,
     Extended,
@@ -208,7 +208,7 @@ impl PlanExecution {
                 self.count_loss(context, since, due_at)
             }
             ExecutionPhase::ReadingLag => self.continue_after_lag_read(context),
-            ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
+            ExecutionPhase::AwaitingCanary(since) => self.continue_after_canary(context, since),
             // The busy partitions of another failed broker matter more than the idle ones of this
             // plan. The next plan takes them up, unless the failure is gray: without its busy
             // partitions, it shows no signs.
@@ -621,21 +621,21 @@ impl PlanExecution {
         self.retract_refused(missing);
 
         let record = self.recovering_broker(context);
-        if record.and_then(BrokerRecord::unpassed_trial).is_some() {
+        if record.and_then(BrokerRecord::unpassed_canary).is_some() {
             if !self.step_outcomes.iter().any(has_moved_partitions) {
                 return Some(self.give_way());
             }
 
             self.loss_count.ask(context.effects);
 
-            // The trial begins when this node's metadata shows the new leader.
+            // The canary partition is watched once this node's metadata shows the new leader.
             context
                 .effects
                 .push(Effect::Probe(ProbeRequest::ClusterMetadata {
                     excluded: BTreeSet::new(),
                     attempt: 0,
                 }));
-            self.phase = ExecutionPhase::AwaitingTrial(context.now.at);
+            self.phase = ExecutionPhase::AwaitingCanary(context.now.at);
             return None;
         }
 
@@ -699,22 +699,22 @@ impl PlanExecution {
         context.state.brokers.get(&broker)
     }
 
-    /// Continues only if the broker has passed its trial. If the plan has to end before, the trial
-    /// goes on without it.
-    fn continue_after_trial(
+    /// Continues only if the broker's canary partition has passed. If the plan has to end before,
+    /// the canary partition is still judged.
+    fn continue_after_canary(
         &mut self,
         context: &StepContext<'_>,
         since: Timestamp,
     ) -> Option<Body> {
         let record = self.recovering_broker(context);
-        if record.is_some_and(BrokerRecord::is_on_trial) {
-            let is_overdue = context.now.at.since(since) >= TRIAL_TIMEOUT + VERIFY_TIMEOUT;
+        if record.is_some_and(BrokerRecord::leads_canary) {
+            let is_overdue = context.now.at.since(since) >= CANARY_TIMEOUT + VERIFY_TIMEOUT;
             return (self.delays_a_failover || is_overdue).then(|| self.give_way());
         }
 
-        if let Some(trial) = record.and_then(BrokerRecord::unpassed_trial) {
+        if let Some(canary) = record.and_then(BrokerRecord::unpassed_canary) {
             let first_step = self.plan.steps.first()?.number;
-            let partitions: PartitionSet = [trial.partition].into_iter().collect();
+            let partitions: PartitionSet = [canary.partition].into_iter().collect();
             self.retract(first_step, &partitions, StepRefusal::NotReplicated);
             return Some(self.finish(None));
         }

@@ -1,5 +1,6 @@
 //! The life of an incident: from a finding to a verdict, and on to the failback that closes it.
 
+pub(super) mod canary;
 pub(super) mod decision;
 pub(super) mod failback;
 pub(super) mod memory;
@@ -7,5 +8,4 @@ pub(super) mod open_requests;
 pub(super) mod probe_requests;
 pub(super) mod review;
 pub(super) mod story;
-pub(super) mod trial;
 mod waiting_plan;

@@ -643,7 +643,7 @@ impl State {
                     record: self.head.index,
                 };
                 self.pending_approvals.insert(digest, pending);
-                self.note_proposed_trial(incident, plan, &decision.snapshot);
+                self.note_proposed_canary(incident, plan, &decision.snapshot);
                 self.note_inaction(Some(incident), None);
             }
             DecidedAction::WouldAct => {

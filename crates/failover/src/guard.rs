@@ -332,7 +332,7 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
                     && moves::elected_suspects(plan, context).next().is_some()
             }
         }),
-        Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
+        Origin::Failback { broker, .. } => is_canary_doubtful(plan, broker, context),
         Origin::Undo { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
@@ -411,23 +411,23 @@ fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext
         && (!has_rack || blast_radius_objection(&same_failure, context).is_some())
 }
 
-/// A trial with a suspected broker is left to a person if it could prove nothing, or if its failure
-/// would cost more than a pause.
-fn is_trial_doubtful(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>) -> bool {
+/// The canary partition of a suspected broker is left to a person if it could prove nothing, or if
+/// its failure would cost more than a pause.
+fn is_canary_doubtful(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let snapshot = context.snapshot;
     let mut first_moves = plan
         .steps
         .iter()
         .take(1)
         .flat_map(|step| step.action.moves());
-    let Some(trial) =
+    let Some(canary) =
         first_moves.find(|moved| moved.new_leader == broker && moved.leader != Some(broker))
     else {
         return false;
     };
 
-    let is_written = trial.partitions.iter().all(|id| {
-        trial
+    let is_written = canary.partitions.iter().all(|id| {
+        canary
             .leader
             .and_then(|leader| snapshot.records_in_per_sec.get(&id, leader))
             .is_some()

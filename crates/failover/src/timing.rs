@@ -39,8 +39,8 @@ pub const READING_GAP_MIN: Duration =
 /// producers up.
 pub const STOPPED_AFTER: Duration = REPLICATED_WITHIN.saturating_mul(3);
 
-/// How long the followers of a broker on trial may take to fetch a record from it.
-pub const TRIAL_TIMEOUT: Duration = REPLICATED_WITHIN.saturating_mul(5);
+/// How long the followers of a canary partition may take to fetch a record from its leader.
+pub const CANARY_TIMEOUT: Duration = REPLICATED_WITHIN.saturating_mul(5);
 
 /// How long followers may need to find a few new leaders. They wait after each refused request.
 pub const SETTLES_WITHIN: Duration = REPLICATED_WITHIN.saturating_mul(7);
@@ -70,8 +70,8 @@ pub const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 
 const _: () = {
     assert!(
-        TRIAL_TIMEOUT.as_millis() < SETTLES_WITHIN.as_millis(),
-        "a trial ends before its partition can cause a finding"
+        CANARY_TIMEOUT.as_millis() < SETTLES_WITHIN.as_millis(),
+        "a canary partition is judged before it can cause a finding"
     );
 
     let found_within = SETTLES_WITHIN

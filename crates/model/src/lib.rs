@@ -21,7 +21,8 @@
 //! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
 //!   It is a story for people. Decisions read the [record of the broker](failover::broker_record).
 //! - **suspicion**: a failure of a broker that may last although nothing shows it.
-//! - **trial**: a recovered broker leads one partition, before it gets the others back.
+//! - **canary partition**: the one partition that a recovered broker leads before it gets the
+//!   others back.
 //! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.
 //! - **guard**, **objection**: the independent check of a plan; one reason why it stops the plan.
 //! - **approval**: a named person lets a plan run.

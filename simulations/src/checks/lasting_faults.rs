@@ -84,7 +84,8 @@ impl Checks {
             }
         }
 
-        // The first step of a failback is the trial, which finds out whether the fault lasts.
+        // The first step of a failback moves the canary partition, which shows whether the fault
+        // lasts.
         if returns_leadership && step.number == 1 {
             return Ok(());
         }

@@ -35,7 +35,7 @@ const FIRST_LASTS: (Duration, Duration) = (Duration::from_secs(20), Duration::fr
 const SECOND_LASTS: (Duration, Duration) = (Duration::from_millis(400), Duration::from_secs(90));
 
 /// How long after the commit of a plan the second event begins. A plan takes half a second, and a
-/// trial up to 5 s.
+/// canary partition up to 5 s.
 const AFTER_PLAN: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_millis(50),
@@ -54,8 +54,8 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
     let first_lasts = truncate_to_ms(rng.duration_in(FIRST_LASTS)).min(world.span - first_at);
     let mut episodes = vec![episode(first.clone(), first_at, first_lasts)];
 
-    // A leader without followers looks healthy after its failover, so its trial comes while the
-    // fault lasts.
+    // A leader without followers looks healthy after its failover, so it gets its canary partition
+    // while the fault lasts.
     let settings = world.settings();
     let looks_healthy_at = if matches!(first.kind, FaultKind::ReplicationFreeze(_)) {
         first_at

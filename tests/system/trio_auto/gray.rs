@@ -106,11 +106,11 @@ async fn is_handled(testbed: &AutoTestbed, loaded: &LoadedTopic, at: Instant) {
         .await;
 }
 
-/// Checks that the broker fails its trial while the followers are still cut off, and loses that
-/// partition in another failover. These trios begin the trial after a second. Then heals the fault,
-/// and returns the leadership as the ticket says.
+/// Checks that the canary partition fails while the followers are still cut off, and that the
+/// broker loses that partition in another failover. These trios move the canary partition after a
+/// second. Then heals the fault, and returns the leadership as the ticket says.
 async fn fails_back_only_when_healed(testbed: &AutoTestbed, loaded: &LoadedTopic, fault: &Fault) {
-    await_failed_trial(testbed).await;
+    await_failed_canary(testbed).await;
     let took = testbed.serves(loaded, Acks::All, clock::now()).await;
     assert!(took < BEFORE_KAFKA, "{took:?}");
 
@@ -118,15 +118,15 @@ async fn fails_back_only_when_healed(testbed: &AutoTestbed, loaded: &LoadedTopic
     testbed.undo_all().await;
 }
 
-async fn await_failed_trial(testbed: &AutoTestbed) {
+async fn await_failed_canary(testbed: &AutoTestbed) {
     let is_ticket = |alert: &Notification| {
         alert
             .details
             .iter()
-            .any(|line| line.contains("has failed its trial"))
+            .any(|line| line.contains("Its canary partition has failed"))
     };
     testbed
-        .await_status("the failed trial", |status| {
+        .await_status("the failed canary partition", |status| {
             status.alerts.iter().any(is_ticket)
         })
         .await;
@@ -154,7 +154,7 @@ pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &AutoTestbe
     let loaded = spread_load(testbed, "second-fault").await;
     let (cut, at) = cut_off_followers(testbed, &loaded).await;
     is_handled(testbed, &loaded, at).await;
-    await_failed_trial(testbed).await;
+    await_failed_canary(testbed).await;
     testbed.serves(&loaded, Acks::All, clock::now()).await;
 
     let (kill, at) = inject(testbed, "kill b3");

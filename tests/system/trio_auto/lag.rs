@@ -199,18 +199,18 @@ pub(crate) async fn failback_waits_until_the_broker_has_caught_up(testbed: &Auto
 }
 
 /// As on an overloaded machine, the followers of the returned b1 begin to fetch 2.5 s late.
-pub(crate) async fn trial_with_late_followers_keeps_its_partition(testbed: &AutoTestbed) {
+pub(crate) async fn canary_with_late_followers_keeps_its_leader(testbed: &AutoTestbed) {
     let [one, other] = BatchLoad::FOLLOWERS;
-    let beside = TopicPlan::led_by("beside-trial", one, 1, &[other]);
+    let beside = TopicPlan::led_by("beside-canary", one, 1, &[other]);
     let loaded = testbed.load_topic_as_planned(beside).await;
-    let producer = start_acks_one(testbed, "trial", &[one, other]).await;
+    let producer = start_acks_one(testbed, "canary", &[one, other]).await;
 
     let (kill, _) = inject(testbed, "kill b1");
-    let substitute = await_other_leader(testbed, "trial", VICTIM).await;
+    let substitute = await_other_leader(testbed, "canary", VICTIM).await;
     let (freeze, _) = inject(testbed, "replication-freeze b1");
     testbed.cluster.heal(&kill).unwrap();
     assert_eq!(
-        await_other_leader(testbed, "trial", substitute).await,
+        await_other_leader(testbed, "canary", substitute).await,
         VICTIM
     );
 
@@ -229,7 +229,7 @@ pub(crate) async fn trial_with_late_followers_keeps_its_partition(testbed: &Auto
         })
         .count();
     assert_eq!(plans_away, 1, "only the crash moves partitions away");
-    assert!(lost_since(testbed, "trial", producer, first_record).await < LAG_RECORDS / 5);
+    assert!(lost_since(testbed, "canary", producer, first_record).await < LAG_RECORDS / 5);
     testbed.end(loaded).await;
 }
 

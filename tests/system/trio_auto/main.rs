@@ -116,7 +116,7 @@ const LAG: Group = Group {
         case!(lag::manual_failover_waits_for_the_leaders_metadata),
         case!(lag::person_who_insists_is_told_the_loss),
         case!(lag::failback_waits_until_the_broker_has_caught_up),
-        case!(lag::trial_with_late_followers_keeps_its_partition),
+        case!(lag::canary_with_late_followers_keeps_its_leader),
     ],
     ..THREE_BROKERS
 };
@@ -191,7 +191,7 @@ const THROTTLE: Group = Group {
     ..THREE_BROKERS
 };
 
-/// No trial may add to the outages that these cases measure.
+/// No canary partition may add to the outages that these cases measure.
 const STUCK: Group = Group {
     name: "stuck",
     trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
@@ -203,7 +203,7 @@ const STUCK: Group = Group {
     ..THREE_BROKERS
 };
 
-/// No trial may disturb the producers of these cases.
+/// No canary partition may disturb the producers of these cases.
 const SHAPES: Group = Group {
     name: "shapes",
     cases: &[
@@ -224,8 +224,8 @@ const TWO_REPLICAS: Group = Group {
     ..THREE_BROKERS
 };
 
-/// These cases must see writes succeed between the failover and a trial that stops them again. The
-/// lab's usual 1 s is about as long as a follower's fetch backoff.
+/// These cases must see writes succeed between the failover and a canary partition that stops them
+/// again. The lab's usual 1 s is about as long as a follower's fetch backoff.
 const CUT_OFF: Group = Group {
     name: "cut-off",
     trio: |_| mode_auto().with_setting("act.failback_after", "\"5s\""),
@@ -236,10 +236,11 @@ const CUT_OFF: Group = Group {
     ..THREE_BROKERS
 };
 
-/// The case kills a broker between two trials. The second one begins twice `act.failback_after`
-/// after the first began, so the lab's usual 1 s would leave no pause between them.
-const BETWEEN_TRIALS: Group = Group {
-    name: "between-trials",
+/// The case kills a broker between two canary partitions. The second one begins twice
+/// `act.failback_after` after the first began, so the lab's usual 1 s would leave no pause between
+/// them.
+const BETWEEN_CANARIES: Group = Group {
+    name: "between-canaries",
     trio: |_| mode_auto().with_setting("act.failback_after", "\"15s\""),
     cases: &[case!(gray::next_failover_spares_the_cut_off_broker)],
     ..THREE_BROKERS
@@ -423,7 +424,7 @@ fn main() -> ExitCode {
         SHAPES,
         TWO_REPLICAS,
         CUT_OFF,
-        BETWEEN_TRIALS,
+        BETWEEN_CANARIES,
         STALLED_DISK,
         LONG_HANG,
         HARMLESS,

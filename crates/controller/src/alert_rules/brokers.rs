@@ -305,17 +305,17 @@ fn failed_broker<'a>(
         .has_lost_followers
         .then(|| unreplicated_records(broker, situation));
 
-    // What is not known must not count as repaired. A trial that has failed after a crash has a
-    // text of its own.
+    // What is not known must not count as repaired. A canary partition that has failed after a
+    // crash has a text of its own.
     let record = state.brokers.get(&broker);
-    let has_only_failed_trial =
-        !cause.is_gray() && record.is_some_and(|record| record.repair.failed_trial.is_some());
+    let has_only_failed_canary =
+        !cause.is_gray() && record.is_some_and(|record| record.repair.failed_canary.is_some());
     let awaits_proof =
-        found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
+        found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_canary;
     let still_lags = is_still_slow_follower(broker, snapshot);
-    let is_on_trial = snapshot
+    let leads_canary = snapshot
         .outage(broker)
-        .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
+        .is_some_and(|outage| matches!(outage.phase, Phase::LeadsCanary(_)));
 
     let lasting = found.filter(|finding| !has_returned || can_last_while_responding(finding.kind));
     let recovery = match lasting {
@@ -326,7 +326,7 @@ fn failed_broker<'a>(
         }
         _ if keeps_pausing => Recovery::Pausing,
         _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
-        _ if is_on_trial => Recovery::OnTrial,
+        _ if leads_canary => Recovery::LeadsCanary,
         _ if is_in_sync(broker, &snapshot.metadata)
             && !state.lacks_replicas(broker, &snapshot.metadata) =>
         {
@@ -377,9 +377,9 @@ fn failback(id: IncidentId, broker: BrokerId, situation: Situation<'_>) -> Failb
         policy,
         ..
     } = situation;
-    let is_on_trial = state
+    let leads_canary = state
         .outage(broker)
-        .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
+        .is_some_and(|outage| matches!(outage.phase, Phase::LeadsCanary(_)));
     let is_restoring = state.intents.values().any(|intent| {
         intent.incident == id
             && matches!(
@@ -388,12 +388,12 @@ fn failback(id: IncidentId, broker: BrokerId, situation: Situation<'_>) -> Failb
             )
     });
 
-    if is_on_trial || is_restoring {
+    if leads_canary || is_restoring {
         Failback::Runs
-    } else if state.will_plan_trial(broker, policy)
+    } else if state.will_plan_canary(broker, policy)
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
     {
-        Failback::TrialPlanned
+        Failback::CanaryPlanned
     } else {
         Failback::Waits
     }
@@ -632,7 +632,7 @@ fn response<'a>(
                 .contains_key(&Suspicion::FollowersCutOffWithAcksOne)
         });
         if has_acks_one && matches!(pending.plan.origin, Origin::Failback { .. }) {
-            return Response::TrialMayDeleteRecords(*plan);
+            return Response::CanaryMayDeleteRecords(*plan);
         }
         return Response::AwaitsApproval(*plan, 0);
     }
@@ -649,7 +649,7 @@ fn response<'a>(
 
     // While the broker has a new failure, people need to read what Tanist does about that.
     let has_finding = situation.health.of(broker).finding.is_some();
-    if !has_finding && record.is_some_and(|record| record.repair.failed_trial.is_some()) {
+    if !has_finding && record.is_some_and(|record| record.repair.failed_canary.is_some()) {
         return Response::FailbackFailed;
     }
 
@@ -715,7 +715,7 @@ fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, 
     Some(match response {
         Response::AwaitsApproval(plan, _)
         | Response::WouldBlockWrites(plan, _)
-        | Response::TrialMayDeleteRecords(plan)
+        | Response::CanaryMayDeleteRecords(plan)
         | Response::Doubted { plan, .. } => {
             let origin = state
                 .pending_approvals

@@ -102,16 +102,16 @@ pub(super) fn responsible_alert(
         return Some(incident.alert);
     }
 
-    // The same is true after a failed trial in this partition. The followers are read at different
+    // The same is true if this is a failed canary partition. The followers are read at different
     // times, so the newest readings can show only one of them as stuck.
     let Partition { leader, isr, .. } = snapshot.metadata.partitions.get(&partition.id)?;
     let maintenance = &snapshot.constraints.maintenance;
     if let Some(leader) = *leader
         && !maintenance.contains(&leader)
-        && let Some(trial) = state
+        && let Some(canary) = state
             .repair(leader)
-            .and_then(|repair| repair.failed_trial.as_ref())
-        && trial.partition == partition.id
+            .and_then(|repair| repair.failed_canary.as_ref())
+        && canary.partition == partition.id
         && partition.blame.down.is_empty()
         && let Some((_, incident)) = state.incident_of(leader)
     {

@@ -36,7 +36,8 @@ pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId])
 /// before any election. The incident then has nothing to offer or to restore, and would send people
 /// to a healthy broker. The alert about the partitions names the follower.
 ///
-/// The leader needs no trial: it still leads, and these waits were the only sign against it.
+/// The leader needs no canary partition: it still leads, and these waits were the only sign against
+/// it.
 fn has_only_waited_for_follower(
     round: &DecisionContext<'_, '_>,
     leader: BrokerId,
@@ -63,10 +64,10 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
 
     match outage.phase {
         Phase::Confirmed | Phase::Recovering => {}
-        // `trial.rs` records the next phase.
-        Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_) => return,
+        // `canary.rs` records the next phase.
+        Phase::Evacuated | Phase::Isolated | Phase::LeadsCanary(_) => return,
     }
-    if record.repair.failed_trial.is_some() {
+    if record.repair.failed_canary.is_some() {
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotReplicated));
     }
 

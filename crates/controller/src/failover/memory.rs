@@ -55,11 +55,11 @@ pub(crate) struct IncidentMemory {
     last_plan: Option<(PlanDigest, Timestamp, Duration)>,
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
-    /// Since when this leader has seen the broker lead the partition of its trial.
-    pub(super) trial_watched_since: Option<Timestamp>,
+    /// Since when this leader has seen the broker lead its canary partition.
+    pub(super) canary_watched_since: Option<Timestamp>,
     /// When it next reads the log end offsets of that partition. Each response can cause a decision
     /// round.
-    pub(super) trial_probe_due_at: Timestamp,
+    pub(super) canary_probe_due_at: Timestamp,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the
     /// incident is closed.
     pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,

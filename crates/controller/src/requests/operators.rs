@@ -406,8 +406,8 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Restores the replica orders from before an incident, after an approval if the guard asks for
-    /// one. If a suspected broker has nothing to get back, there can be no trial, and the person's
-    /// word clears it.
+    /// one. If a suspected broker has nothing to get back, there can be no canary partition, and
+    /// the person's word clears it.
     fn undo(&mut self, id: IncidentId) -> Answered {
         let policy = &self.step.options.policy;
         let snapshot = self.step.assemble();

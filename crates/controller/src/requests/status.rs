@@ -324,8 +324,8 @@ fn failback_view(
 
     let delay = if is_slow {
         Some(FailbackDelay::Slow)
-    } else if context.state.will_plan_trial(broker, policy) {
-        Some(FailbackDelay::NeedsTrial)
+    } else if context.state.will_plan_canary(broker, policy) {
+        Some(FailbackDelay::NeedsCanary)
     } else if snapshot.may_lead(broker).is_suspected() {
         Some(FailbackDelay::NeedsPerson)
     } else if context

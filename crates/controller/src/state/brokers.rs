@@ -12,8 +12,8 @@ use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_record::{
-    BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
-    Phase, Repair, Restored, Suspicion, Transition, Trial,
+    BrokerOutage, BrokerRecord, Canary, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX,
+    Isolation, Phase, Repair, Restored, Suspicion, Transition,
 };
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::fast_failover::OpenRequest;
@@ -154,9 +154,9 @@ impl State {
             .any(|(partition, order)| has_only_some_of(&order.replicas, partition, metadata))
     }
 
-    /// Returns whether Tanist will plan a trial of a suspected broker by itself. Otherwise, the
-    /// next step is a person's. Only texts depend on this.
-    pub(crate) fn will_plan_trial(&self, broker: BrokerId, policy: &Policy) -> bool {
+    /// Returns whether Tanist will plan a canary partition for a suspected broker by itself.
+    /// Otherwise, the next step is a person's. Only texts depend on this.
+    pub(crate) fn will_plan_canary(&self, broker: BrokerId, policy: &Policy) -> bool {
         let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
             return false;
         };
@@ -168,7 +168,7 @@ impl State {
 
         policy.mode != Mode::Observe
             && !record.suspicions.is_empty()
-            && record.repair.failed_trial.is_none()
+            && record.repair.failed_canary.is_none()
     }
 
     /// Returns whether the failback of a broker includes a partition without a leader.
@@ -283,8 +283,9 @@ impl State {
 
     fn can_take(&self, broker: BrokerId, transition: &Transition, at: LogTime) -> bool {
         let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
-            // The round that finds that a broker has left the cluster also abandons its trial.
-            return *transition == Transition::TrialAbandoned;
+            // The round that finds that a broker has left the cluster also abandons its canary
+            // partition.
+            return *transition == Transition::CanaryAbandoned;
         };
         if phase_after(&outage.phase, transition).is_some() {
             return true;
@@ -294,11 +295,11 @@ impl State {
             // Suspicions, an isolation and a fault that is left to a person can end in any phase.
             Transition::Cleared(_) => true,
             Transition::Recovered => record.isolation.is_some() || record.awaits_end_of_finding(),
-            // A round records a new failure or its plan before the result of the trial.
-            Transition::TrialAbandoned | Transition::TrialFailed => match outage.phase {
+            // A round records a new failure or its plan before the result of the canary partition.
+            Transition::CanaryAbandoned | Transition::CanaryFailed => match outage.phase {
                 Phase::Confirmed => outage.failed_at == at,
                 Phase::Evacuated | Phase::Isolated => self.has_intent(outage.incident),
-                Phase::Recovering | Phase::OnTrial(_) => false,
+                Phase::Recovering | Phase::LeadsCanary(_) => false,
             },
         }
     }
@@ -320,14 +321,14 @@ impl State {
                     end_question(record);
                 }
             }
-            Transition::TrialFailed => {
-                record.repair.failed_trial = record.unpassed_trial().cloned();
+            Transition::CanaryFailed => {
+                record.repair.failed_canary = record.unpassed_canary().cloned();
                 record.suspicions.insert(Suspicion::FollowersCutOff, at);
             }
-            Transition::TrialAbandoned => {}
+            Transition::CanaryAbandoned => {}
             Transition::Cleared(_) => {
                 record.suspicions.clear();
-                record.repair.failed_trial = None;
+                record.repair.failed_canary = None;
                 end_question(record);
             }
         }
@@ -471,19 +472,19 @@ impl State {
         }
     }
 
-    /// Notes the trial of a plan that waits for approval, if it has one.
-    pub(super) fn note_proposed_trial(
+    /// Notes the canary partition of a plan that waits for approval, if it has one.
+    pub(super) fn note_proposed_canary(
         &mut self,
         incident: IncidentId,
         plan: &Plan,
         snapshot: &Snapshot,
     ) {
         if let Some(broker) = self.broker_of(incident)
-            && let Some(trial) = trial_of(plan, broker, snapshot)
+            && let Some(canary) = canary_of(plan, broker, snapshot)
             && let Some(record) = self.brokers.get_mut(&broker)
             && let Some(outage) = &mut record.outage
         {
-            outage.proposed_trial = Some(trial.partition);
+            outage.proposed_canary = Some(canary.partition);
         }
     }
 
@@ -535,7 +536,8 @@ impl State {
     }
 
     /// Notes that a plan for a broker begins. It counts from its intent on, so that a new Raft
-    /// leader does not run `isolate.command` a second time, and ends a trial that it has not begun.
+    /// leader does not run `isolate.command` a second time, and judges a canary partition that it
+    /// has not moved.
     pub(super) fn begin_plan(
         &mut self,
         broker: BrokerId,
@@ -569,9 +571,9 @@ impl State {
                 until: cool_down_until,
             });
             self.remember_original_orders(broker, &plan.undo);
-        } else if let Some(trial) = trial_of(plan, broker, snapshot) {
-            outage.phase = Phase::OnTrial(trial);
-            record.repair.failed_trial = None;
+        } else if let Some(canary) = canary_of(plan, broker, snapshot) {
+            outage.phase = Phase::LeadsCanary(canary);
+            record.repair.failed_canary = None;
         }
     }
 
@@ -638,8 +640,8 @@ impl State {
         record.open_requests.extend(own_requests.cloned());
 
         // If the outcome is unknown, the original orders stay. The next failback finds out which
-        // are restored. They also stay until the broker has passed its trial.
-        let awaits_proof = record.unpassed_trial().is_some();
+        // are restored. They also stay until the broker's canary partition has passed.
+        let awaits_proof = record.unpassed_canary().is_some();
         if returns_leadership(&plan.origin) && outcome.has_worked() && !awaits_proof {
             for step in &outcome.steps {
                 if let StepStatus::Done { applied, .. } = &step.status {
@@ -723,8 +725,8 @@ fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
     match (phase, transition) {
         (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
         | (
-            Phase::OnTrial(_),
-            Transition::TrialAbandoned | Transition::TrialFailed | Transition::Cleared(_),
+            Phase::LeadsCanary(_),
+            Transition::CanaryAbandoned | Transition::CanaryFailed | Transition::Cleared(_),
         ) => Some(Phase::Recovering),
         _ => None,
     }
@@ -818,7 +820,7 @@ pub(crate) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
     }
 }
 
-fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial> {
+fn canary_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Canary> {
     let moved = plan.steps.first()?.action.moves().first()?;
     if !returns_leadership(&plan.origin)
         || moved.new_leader != broker
@@ -829,7 +831,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
 
     let partition = moved.partitions.iter().next()?;
 
-    // A partition with a rate of 1 may get no record during the trial. People who ask for the
+    // A partition with a rate of 1 may get no record while it is the canary. People who ask for the
     // failback must not fail for that.
     let rate_min = if matches!(plan.origin, Origin::Undo { .. }) {
         2
@@ -839,7 +841,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
     let needs_fetch = snapshot.may_lead(broker).is_suspected()
         && write_rate(&partition, moved.leader, snapshot) >= rate_min;
 
-    Some(Trial {
+    Some(Canary {
         partition,
         began_at: snapshot.taken_at,
         needs_fetch,

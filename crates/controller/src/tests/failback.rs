@@ -69,7 +69,7 @@ fn failback_has_failed() -> World {
 }
 
 #[test]
-fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
+fn person_ends_a_failed_canary_whose_partitions_have_moved_to_other_brokers() {
     let mut world = failback_has_failed();
     assert_eq!(endings(&world), []);
     for partition in world.metadata.partitions.values_mut() {
@@ -96,7 +96,7 @@ fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
 }
 
 #[test]
-fn failed_trial_keeps_its_partition_and_gets_a_ticket() {
+fn failed_canary_keeps_its_leader_and_gets_a_ticket() {
     let mut world = failback_has_failed();
     let all = [1, 2, 3].map(BrokerId);
     let incident = world.first_incident();

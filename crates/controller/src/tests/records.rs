@@ -232,7 +232,7 @@ fn impossible_transition_is_reported_and_keeps_the_phase() {
     assert!(reports_bug(&mut auto(), Transition::Recovered));
 
     let mut world = failed_over(policy(Mode::Auto));
-    assert!(reports_bug(&mut world, Transition::TrialFailed));
+    assert!(reports_bug(&mut world, Transition::CanaryFailed));
     let outage = world.controller.state().outage(VICTIM).unwrap();
     assert_eq!(outage.phase, Phase::Evacuated);
 
@@ -241,6 +241,6 @@ fn impossible_transition_is_reported_and_keeps_the_phase() {
 }
 
 #[test]
-fn end_of_a_trial_behind_a_new_failover_is_no_bug() {
-    assert!(!reports_bug(&mut failing_over(), Transition::TrialFailed));
+fn end_of_a_canary_behind_a_new_failover_is_no_bug() {
+    assert!(!reports_bug(&mut failing_over(), Transition::CanaryFailed));
 }

@@ -469,7 +469,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S3 Pings to the client port of b1: responding again for n1 (last response 0 ms ago); responding so far for n2 and n3 (last response 100 ms ago).
         S4 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
         S5 The logs of the plan's partitions have not grown lately on b1.
-        S6 b1 first gets one partition as a trial. That partition is idle, so the trial can pass without proving anything.
+        S6 b1 first gets one canary partition. That partition is idle, so it can pass without proving anything.
         S7 The operators demand 2 s without a sign of a failure before a failback.
         S8 This is the only known outage of b1 in the last 24 h.
         S9 Cost of waiting: little. Other brokers keep the extra load of 6 partitions (no known traffic).

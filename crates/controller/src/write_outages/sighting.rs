@@ -68,13 +68,13 @@ impl Sighting {
             .map(|waiting| (waiting.id, waiting.since))
             .collect();
 
-        // The readings show a wait up to one interval late. In the partition of a trial, it has
+        // The readings show a wait up to one interval late. In a canary partition, it has
         // probably begun with the election.
         for record in snapshot.constraints.brokers.values() {
-            if let Some(trial) = record.unpassed_trial()
-                && let Some(since) = waits_since.get_mut(&trial.partition)
+            if let Some(canary) = record.unpassed_canary()
+                && let Some(since) = waits_since.get_mut(&canary.partition)
             {
-                let elected_at = now.minus(snapshot.taken_at.since(trial.began_at));
+                let elected_at = now.minus(snapshot.taken_at.since(canary.began_at));
                 *since = elected_at.clamp(since.minus(LOG_END_OFFSET_INTERVAL), *since);
             }
         }

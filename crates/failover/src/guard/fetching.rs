@@ -126,8 +126,8 @@ fn blocking_followers(
 ) -> impl Iterator<Item = BlockingFollowers> {
     let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let check = FetchCheck::new(context.snapshot, &failed);
-    // If the broker fails its trial, another failover makes it a follower again. So it must be able
-    // to fetch too, or that failover would have to wait.
+    // If its canary partition fails, another failover makes the broker a follower again. So it must
+    // be able to fetch too, or that failover would have to wait.
     let may_follow_again = matches!(plan.origin, Origin::Failback { .. });
 
     let mut by_cause: BTreeMap<ElectionObstacle, BTreeSet<BrokerId>> = BTreeMap::new();

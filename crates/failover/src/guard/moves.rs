@@ -55,8 +55,8 @@ fn check_second_failure(
     object_to(at_risk, Objection::MayLoseReplicas, objections);
 }
 
-/// A suspected broker gets leadership only through its own trial, or from a failed broker if no
-/// other replica can take it.
+/// A suspected broker gets leadership only through its own canary partition, or from a failed
+/// broker if no other replica can take it.
 fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     for elected in elected_suspects(plan, context) {
         if !may_elect_suspected(elected, plan, context) {
@@ -87,11 +87,11 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
                     || context.is_suspected(candidate.broker)
             }),
         Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
-            let begins_with_trial = plan
+            let begins_with_canary = plan
                 .moves()
                 .next()
                 .is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));
-            begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
+            begins_with_canary && context.snapshot.broker_of(*incident) == Some(elected)
         }
         Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }

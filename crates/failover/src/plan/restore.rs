@@ -20,11 +20,11 @@ use tanist_model::failover::plan::{
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{Partition, has_same_brokers};
 
-/// Partitions with up to this many times the lowest traffic are equally good for a trial. Otherwise,
-/// each new reading would give another plan, which needs another review.
+/// Partitions with up to this many times the lowest traffic are equally good canary partitions.
+/// Otherwise, each new reading would give another plan, which needs another review.
 const QUIET_FACTOR: u64 = 3;
 
-/// Less traffic than this is no better. Such a partition may get no record during its trial.
+/// Less traffic than this is no better. Such a partition may get no record while it is the canary.
 const QUIET_RECORDS_PER_S: u64 = 30;
 
 pub(super) fn restore(
@@ -47,11 +47,11 @@ pub(super) fn restore(
         changes.clear();
     }
 
-    // The first step is the trial.
-    let trial = recovered.and_then(|broker| trial_partition(broker, &changes, snapshot));
+    // The first step moves the canary partition.
+    let canary = recovered.and_then(|broker| canary_partition(broker, &changes, snapshot));
     changes.sort_by_key(|change| {
         (
-            trial != Some(change.id),
+            canary != Some(change.id),
             change.leader == Some(change.new_leader),
             recovered != Some(change.new_leader),
         )
@@ -90,7 +90,7 @@ pub(super) fn restore(
 /// Chooses the partition that a recovered broker leads first. It needs new records, but few: if the
 /// broker is still broken, its next failover deletes those with acks=1.
 /// `None` if all partitions are idle.
-fn trial_partition(
+fn canary_partition(
     broker: BrokerId,
     changes: &[PartitionMove<'_>],
     snapshot: &Snapshot,
@@ -104,7 +104,7 @@ fn trial_partition(
 
     let proposed = snapshot
         .outage(broker)
-        .and_then(|outage| outage.proposed_trial);
+        .and_then(|outage| outage.proposed_canary);
     if written
         .iter()
         .any(|(change, _)| Some(change.id) == proposed)
@@ -284,9 +284,9 @@ fn partition_obstacle(
 /// Returns why the original leader is not healthy enough to lead again. An undo waits only for
 /// other suspected brokers.
 ///
-/// The original leader can be another broker than the recovered one. It gets no trial, so it must
-/// not be suspected, and must have been healthy for long enough. If it lags in the metadata log,
-/// its disk may have stalled.
+/// The original leader can be another broker than the recovered one. It gets no canary partition,
+/// so it must not be suspected, and must have been healthy for long enough. If it lags in the
+/// metadata log, its disk may have stalled.
 fn leader_obstacle(
     leader: BrokerId,
     partition: &Partition,
@@ -294,12 +294,12 @@ fn leader_obstacle(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<RestoreObstacle> {
-    let lacks_trial = snapshot.may_lead(leader).is_suspected()
+    let lacks_canary = snapshot.may_lead(leader).is_suspected()
         && partition.leader != Some(leader)
         && recovered_broker(origin, snapshot) != Some(leader);
 
     match origin {
-        Origin::Failback { .. } | Origin::Undo { .. } if lacks_trial => {
+        Origin::Failback { .. } | Origin::Undo { .. } if lacks_canary => {
             Some(RestoreObstacle::Suspected(leader))
         }
         Origin::Failback { .. } if votes::is_lagging(leader, snapshot, policy) => {

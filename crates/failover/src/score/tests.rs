@@ -181,7 +181,7 @@ fn slowness_does_not_count_if_most_brokers_are_slow() {
 }
 
 #[test]
-fn restarted_broker_comes_last_until_its_trial() {
+fn restarted_broker_comes_last_until_its_canary() {
     assert_eq!(shares("incident b2 inc-3 broker_crashed acted\n"), [0, 6]);
 }
 

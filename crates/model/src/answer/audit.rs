@@ -51,7 +51,7 @@ impl Body {
             | Self::Change(ChangeRecord::Began { .. }) => true,
             Self::Alert { alert } => alert.level == AlertLevel::Information,
             Self::Review(review) => !review.is_doubt(),
-            Self::BrokerChanged { transition, .. } => *transition != Transition::TrialFailed,
+            Self::BrokerChanged { transition, .. } => *transition != Transition::CanaryFailed,
             // Without a duration, this is the first record with this reason.
             Self::InactionRepeated { why, duration, .. } => {
                 !duration.is_zero() || needs_no_action(why)

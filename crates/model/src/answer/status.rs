@@ -278,8 +278,9 @@ pub enum FailbackDelay {
     KeepsPausing,
     /// The broker responds slowly or replicates late, while most others do not.
     Slow,
-    /// The broker is suspected. It first gets one partition as a trial.
-    NeedsTrial,
+    /// The broker is suspected. It first gets one canary partition.
+    #[serde(rename = "needs_trial")]
+    NeedsCanary,
     /// The broker is suspected, and only a person can end that.
     NeedsPerson,
 }

@@ -90,10 +90,11 @@ pub struct BrokerOutage {
     /// Whether Kafka has neither responded to nor carried out a fast failover.
     #[serde(rename = "has_unanswered_failover")]
     pub has_failover_without_response: bool,
-    /// The partition of the trial that people were last asked to approve. Later plans keep it,
+    /// The canary partition that people were last asked to approve. Later plans keep it,
     /// because an answer counts only for the same plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposed_trial: Option<PartitionId>,
+    #[serde(rename = "proposed_trial")]
+    pub proposed_canary: Option<PartitionId>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub reviews: OutageReviews,
     /// The guard's objections in the last decision, if all of them are open requests.
@@ -126,10 +127,11 @@ pub struct Repair {
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
-    /// The broker's last trial, if its followers did not fetch. The failback then waits until they
-    /// do, or until a person starts it again.
+    /// The broker's last canary partition, if its followers did not fetch. The failback then waits
+    /// until they do, or until a person starts it again.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub failed_trial: Option<Trial>,
+    #[serde(rename = "failed_trial")]
+    pub failed_canary: Option<Canary>,
 }
 
 /// Whether and how the changes of a failover were undone.
@@ -168,17 +170,19 @@ pub enum Phase {
     Isolated,
     /// The broker shows no failure any more, and waits for its failback.
     Recovering,
-    /// The broker leads one partition, to show that it can.
-    OnTrial(Trial),
+    /// The broker leads its canary partition, to show that it can.
+    #[serde(rename = "on_trial")]
+    LeadsCanary(Canary),
 }
 
-/// A recovered broker leads one partition, before it gets the others back.
+/// A canary partition: the one partition that a recovered broker leads before it gets the others
+/// back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Trial {
+pub struct Canary {
     pub partition: PartitionId,
     pub began_at: LogTime,
-    /// Whether the trial fails unless followers fetch a new record. Otherwise, it fails only if
-    /// they stay behind.
+    /// Whether the canary partition fails unless followers fetch a new record. Otherwise, it fails
+    /// only if they stay behind.
     #[serde(rename = "needs_copy")]
     pub needs_fetch: bool,
 }
@@ -190,7 +194,7 @@ pub struct Trial {
 #[serde(rename_all = "snake_case")]
 pub enum Suspicion {
     FollowersCutOff,
-    /// The same, while producers wrote with acks=1. If a trial fails, the next failover
+    /// The same, while producers wrote with acks=1. If a canary partition fails, the next failover
     /// deletes their records.
     FollowersCutOffWithAcksOne,
 }
@@ -202,8 +206,8 @@ pub enum Proof {
     /// It leads a partition that gets records, and its followers replicate them.
     #[serde(rename = "followers_copied")]
     FollowersFetched,
-    /// Its trial had no records to replicate. For a suspected broker, only a person starts such a
-    /// trial.
+    /// Its canary partition had no records to replicate. A suspected broker gets such a partition
+    /// only from a person.
     #[serde(rename = "nothing_to_copy")]
     NothingToFetch,
     PersonAgrees(Person),
@@ -214,13 +218,15 @@ pub enum Proof {
 #[serde(rename_all = "snake_case")]
 pub enum Transition {
     Recovered,
-    /// The broker does not lead the partition of its trial, so the trial shows nothing.
-    TrialAbandoned,
+    /// The broker does not lead its canary partition, so that partition shows nothing.
+    #[serde(rename = "trial_abandoned")]
+    CanaryAbandoned,
     /// The followers have not all fetched a new record in time. The broker keeps the partition: it
     /// may be healthy, and another election would delete the records that only it has. If it is
     /// broken, its writes get stuck, and an ordinary failover follows.
-    TrialFailed,
-    /// Ends its trial and all suspicions.
+    #[serde(rename = "trial_failed")]
+    CanaryFailed,
+    /// Its canary partition has passed, if it has one, and all suspicions end.
     Cleared(Proof),
 }
 
@@ -231,8 +237,8 @@ pub enum Eligibility {
     /// It has lost its leadership recently. No requested change chooses it. A failover prefers
     /// others, unless they lag or it has only paused once.
     NotPreferred,
-    /// It is suspected. Tanist gives it one partition as a trial, and others only as a last resort.
-    AfterTrial,
+    /// It is suspected. Tanist gives it one canary partition, and others only as a last resort.
+    AfterCanary,
 }
 
 /// The time after a failover in which other brokers are preferred as leaders.
@@ -261,7 +267,7 @@ impl BrokerRecord {
             .is_some_and(|cool_down| now < cool_down.until);
 
         if !self.suspicions.is_empty() {
-            Eligibility::AfterTrial
+            Eligibility::AfterCanary
         } else if cools_down {
             Eligibility::NotPreferred
         } else {
@@ -296,24 +302,25 @@ impl BrokerRecord {
         fault.is_some_and(|fault| !fault.lacks_followers())
     }
 
-    /// Returns whether the broker's trial has begun, and has no result yet.
-    pub fn is_on_trial(&self) -> bool {
-        matches!(self.phase(), Some(Phase::OnTrial(_)))
+    /// Returns whether the broker has got a canary partition that has no result yet.
+    pub fn leads_canary(&self) -> bool {
+        matches!(self.phase(), Some(Phase::LeadsCanary(_)))
     }
 
-    /// Returns the trial that the broker has not passed: one that still runs, or has failed.
-    pub fn unpassed_trial(&self) -> Option<&Trial> {
+    /// Returns the broker's canary partition that has not passed: one that has no result yet, or
+    /// has failed.
+    pub fn unpassed_canary(&self) -> Option<&Canary> {
         match self.phase() {
-            Some(Phase::OnTrial(trial)) => Some(trial),
-            _ => self.repair.failed_trial.as_ref(),
+            Some(Phase::LeadsCanary(canary)) => Some(canary),
+            _ => self.repair.failed_canary.as_ref(),
         }
     }
 }
 
 impl Eligibility {
-    /// Returns whether the broker needs at least a trial before it leads again.
+    /// Returns whether the broker needs at least a canary partition before it leads again.
     pub fn is_suspected(self) -> bool {
-        self == Self::AfterTrial
+        self == Self::AfterCanary
     }
 }
 
@@ -333,7 +340,7 @@ impl BrokerOutage {
             moved_away: PartitionSet::default(),
             moved_away_twice: PartitionSet::default(),
             has_failover_without_response: false,
-            proposed_trial: None,
+            proposed_canary: None,
             reviews: OutageReviews::default(),
             held_by_requests: Vec::new(),
             loss_left_to_person: None,

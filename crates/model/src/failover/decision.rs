@@ -238,7 +238,7 @@ pub enum NoPlan {
     /// When the broker led one partition again, the followers did not fetch from it.
     #[serde(rename = "not_copied")]
     NotReplicated,
-    /// The broker is suspected, and no trial can show whether it is repaired.
+    /// The broker is suspected, and no canary partition can show whether it is repaired.
     NotProven,
     /// These partitions cannot get their original leader back yet. If others wait for another
     /// reason, that is named when this one has ended.
@@ -258,7 +258,7 @@ pub enum RestoreObstacle {
     Reassigning,
     /// Kafka refuses the list of replicas, because this broker is cordoned or not registered.
     ReplicaRefused(BrokerId),
-    /// The original leader is suspected, and needs a trial of its own.
+    /// The original leader is suspected, and needs a canary partition of its own.
     Suspected(BrokerId),
     /// The original leader lags in the metadata log.
     MetadataLagging(BrokerId),

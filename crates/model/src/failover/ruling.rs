@@ -84,7 +84,8 @@ pub enum Objection {
     Paused,
     /// A person has rejected a plan with this purpose for the broker.
     Rejected(BrokerId, Purpose),
-    /// The plan gives leadership to a suspected broker, without a trial and without need.
+    /// The plan gives leadership to a suspected broker, without a canary partition and without
+    /// need.
     Suspected(BrokerId),
     /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be
     /// at fault.

@@ -116,20 +116,18 @@ pub(crate) fn about_recovery(
         ),
     });
 
-    let trial = plan
+    let canary = plan
         .elections()
         .next()
         .filter(|first| first.new_leader == broker);
-    if let Some(id) = trial.and_then(|first| first.partitions.iter().next()) {
+    if let Some(id) = canary.and_then(|first| first.partitions.iter().next()) {
         let test = if records_per_s(id, snapshot) > 0 {
             "If the followers do not fetch its records within seconds, Tanist moves no other, and \
              tells people."
         } else {
-            "That partition is idle, so the trial can pass without proving anything."
+            "That partition is idle, so it can pass without proving anything."
         };
-        statements.push(format!(
-            "{broker} first gets one partition as a trial. {test}"
-        ));
+        statements.push(format!("{broker} first gets one canary partition. {test}"));
     }
     if matches!(plan.origin, Origin::Failback { .. }) {
         statements.push(format!(
@@ -137,7 +135,7 @@ pub(crate) fn about_recovery(
             duration_text(policy.act.failback_after)
         ));
     }
-    statements.extend(trial_loss(broker, snapshot));
+    statements.extend(canary_loss(broker, snapshot));
     statements
 }
 
@@ -149,13 +147,13 @@ fn outage_text(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
         sentences::past_problem(outage.cause, broker)
     );
     let record = snapshot.constraints.brokers.get(&broker)?;
-    if record.repair.failed_trial.is_some() {
-        text += " It has failed its last trial.";
+    if record.repair.failed_canary.is_some() {
+        text += " Its last canary partition has failed.";
     }
     Some(text)
 }
 
-fn trial_loss(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
+fn canary_loss(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
     let suspicions = &snapshot.constraints.brokers.get(&broker)?.suspicions;
     suspicions
         .contains_key(&Suspicion::FollowersCutOffWithAcksOne)
@@ -186,8 +184,8 @@ pub(crate) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         ),
         // The failover itself ends the signs of these two failures.
         (None, _) if snapshot.may_lead(broker).is_suspected() => format!(
-            "The failure of {broker} shows only in partitions that it leads, so only a trial can \
-             show whether it is repaired."
+            "The failure of {broker} shows only in partitions that it leads, so only a canary \
+             partition can show whether it is repaired."
         ),
         (None, _) if was_slow_follower && load.shared_isrs < load.replicas => {
             format!("No writes wait for {broker}, but it has not rejoined all its ISRs.")

@@ -254,7 +254,7 @@ fn failback_waits_until_the_first_replica_is_stable() {
 }
 
 /// Checks with which partition the failback begins if p0, p1 and so on have these rates.
-fn check_trial(rates: &[u64], proposed: Option<i32>, expected: i32) {
+fn check_canary(rates: &[u64], proposed: Option<i32>, expected: i32) {
     let lines: Vec<String> = rates
         .iter()
         .enumerate()
@@ -263,7 +263,7 @@ fn check_trial(rates: &[u64], proposed: Option<i32>, expected: i32) {
     let (mut snapshot, policy) = parse(&format!("{UNDONE}{}", lines.concat()));
     let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
     record.outage = Some(BrokerOutage {
-        proposed_trial: proposed.map(partition),
+        proposed_canary: proposed.map(partition),
         ..BrokerOutage::new(IncidentId(5), FindingKind::BrokerCrashed, snapshot.taken_at)
     });
 
@@ -273,14 +273,14 @@ fn check_trial(rates: &[u64], proposed: Option<i32>, expected: i32) {
 }
 
 #[test]
-fn trial_gets_a_partition_with_little_steady_traffic() {
-    check_trial(&[5000, 1, 900, 40], None, 3);
-    check_trial(&[1, 5000], None, 1);
-    check_trial(&[110, 100], None, 0);
+fn canary_is_a_partition_with_little_steady_traffic() {
+    check_canary(&[5000, 1, 900, 40], None, 3);
+    check_canary(&[1, 5000], None, 1);
+    check_canary(&[110, 100], None, 0);
 }
 
 #[test]
-fn proposed_trial_stays_until_its_partition_is_idle() {
-    check_trial(&[40, 5000], Some(1), 1);
-    check_trial(&[40, 5000], Some(2), 0);
+fn proposed_canary_stays_until_its_partition_is_idle() {
+    check_canary(&[40, 5000], Some(1), 1);
+    check_canary(&[40, 5000], Some(2), 0);
 }

@@ -96,16 +96,16 @@ pub struct FailedBroker<'a> {
     pub deadline_wall_ms: Option<u64>,
 }
 
-const FAILED_TRIAL: &str = "It has failed its trial with one partition: the followers did not \
-    fetch a new record, or no client wrote one.";
+const FAILED_CANARY: &str = "Its canary partition has failed: the followers did not fetch \
+    a new record, or no client wrote one.";
 
 /// What Tanist does by itself to return the leadership to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failback {
-    /// It has not begun, and no trial is planned.
+    /// It has not begun, and no canary partition is planned.
     Waits,
-    TrialPlanned,
-    /// One of its plans runs, or its trial does.
+    CanaryPlanned,
+    /// One of its plans runs, or its canary partition has no result yet.
     Runs,
 }
 
@@ -128,8 +128,8 @@ pub enum Recovery {
     Pausing,
     /// The broker works again, but some of its replicas are not in sync.
     CatchingUp,
-    /// The broker leads one partition as a trial, which has no result yet.
-    OnTrial,
+    /// The broker leads a canary partition, which has no result yet.
+    LeadsCanary,
     InSync,
 }
 
@@ -149,7 +149,7 @@ pub enum Response<'a> {
     /// The plan waits for an approval, because these followers would block writes.
     WouldBlockWrites(PlanDigest, &'a BlockingFollowers),
     /// The failback waits for an approval, because producers write with acks=1.
-    TrialMayDeleteRecords(PlanDigest),
+    CanaryMayDeleteRecords(PlanDigest),
     /// The failover waits for an approval because of the language model.
     Doubted {
         plan: PlanDigest,
@@ -264,8 +264,8 @@ fn failback_and_loss(failed: &FailedBroker, metadata: &ClusterMetadata) -> Vec<T
     let mut details = Vec::new();
     match failed.failback {
         Failback::Waits => {}
-        Failback::TrialPlanned => details.push(text!(
-            "Tanist will later plan a trial in which {} leads one partition.",
+        Failback::CanaryPlanned => details.push(text!(
+            "Tanist will later plan a canary partition for {}.",
             failed.broker
         )),
         Failback::Runs => details.push(text!("The failback of {} is running.", failed.broker)),
@@ -357,7 +357,7 @@ fn broker_with_clients(
 
 /// Says which brokers are down and why. If none is down, says how far they have recovered.
 fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_clients: bool) -> String {
-    let failed_trial = outage
+    let failed_canary = outage
         .brokers
         .iter()
         .find(|failed| failed.response == Response::FailbackFailed);
@@ -367,7 +367,7 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
             failed.response,
             Response::AwaitsApproval(..)
                 | Response::WouldBlockWrites(..)
-                | Response::TrialMayDeleteRecords(_)
+                | Response::CanaryMayDeleteRecords(_)
         )
     });
     let pausing: Vec<&FailedBroker> = outage
@@ -377,7 +377,7 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
         .collect();
 
     match (down, pausing.as_slice()) {
-        ([], []) => match failed_trial {
+        ([], []) => match failed_canary {
             Some(FailedBroker { broker, .. }) => {
                 format!(
                     "{broker} cannot lead its partitions again, because other brokers do not \
@@ -507,10 +507,10 @@ fn is_down(kind: FindingKind) -> bool {
 fn recovery_title(brokers: &[FailedBroker]) -> String {
     if let Some(tried) = brokers
         .iter()
-        .find(|failed| failed.recovery == Recovery::OnTrial)
+        .find(|failed| failed.recovery == Recovery::LeadsCanary)
     {
         return format!(
-            "Tanist tests with one partition whether {} can lead again",
+            "Tanist tests with a canary partition whether {} can lead again",
             tried.broker
         );
     }
@@ -616,9 +616,10 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
             capitalized(&sentences::reason_for_approval(followers)),
             actions::show_plan(plan)
         ),
-        Response::TrialMayDeleteRecords(plan) => text!(
+        Response::CanaryMayDeleteRecords(plan) => text!(
             "Producers seem to write with acks=1. If followers still cannot fetch from {}, its \
-             trial ends in another failover, which deletes some of their records. A plan waits for your approval: {}",
+             canary partition needs another failover, which deletes some of their records. A plan \
+             waits for your approval: {}",
             failed.broker,
             actions::show_plan(plan)
         ),
@@ -652,9 +653,9 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
             actions::undo(failed.incident)
         ),
         // The alert says elsewhere what to check and to run.
-        Response::FailbackFailed if failed.recovery == Recovery::Down => FAILED_TRIAL.into(),
+        Response::FailbackFailed if failed.recovery == Recovery::Down => FAILED_CANARY.into(),
         Response::FailbackFailed => text!(
-            "{FAILED_TRIAL} {NOT_FETCHING_CAUSES} Then run: {}",
+            "{FAILED_CANARY} {NOT_FETCHING_CAUSES} Then run: {}",
             actions::undo(failed.incident)
         ),
         Response::WillFailBack {

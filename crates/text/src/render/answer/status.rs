@@ -543,11 +543,11 @@ pub(crate) fn failback_time(failback: &FailbackView) -> String {
         Some(FailbackDelay::NeedsPerson) => {
             "when a person says that it is repaired: see the alert".to_owned()
         }
-        Some(FailbackDelay::NeedsTrial) if failback.remaining.is_zero() => {
-            "if it passes a trial with one partition".to_owned()
+        Some(FailbackDelay::NeedsCanary) if failback.remaining.is_zero() => {
+            "if its canary partition passes".to_owned()
         }
-        Some(FailbackDelay::NeedsTrial) => {
-            format!("if it passes a trial with one partition, which is due in {remaining}")
+        Some(FailbackDelay::NeedsCanary) => {
+            format!("if its canary partition passes; it gets that partition in {remaining}")
         }
         _ if failback.remaining.is_zero() => "as soon as it can".to_owned(),
         Some(FailbackDelay::RespondedLate) => {

@@ -75,17 +75,23 @@ pub(in crate::render) fn broker_state(
 pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
     match transition {
         Transition::Recovered => format!("{broker} passes Tanist's probes"),
-        Transition::TrialAbandoned => {
-            format!("the trial of {broker} has no result, because it does not lead that partition")
+        Transition::CanaryAbandoned => {
+            format!(
+                "the canary partition of {broker} has no result, because the broker does not lead \
+                 that partition"
+            )
         }
-        Transition::TrialFailed => {
-            format!("{broker} has failed its trial: its followers did not all fetch a new record")
+        Transition::CanaryFailed => {
+            format!(
+                "the canary partition of {broker} has failed: its followers did not all fetch a \
+                 new record"
+            )
         }
         Transition::Cleared(Proof::FollowersFetched) => {
             format!("{broker} may lead: its followers fetch new records")
         }
         Transition::Cleared(Proof::NothingToFetch) => {
-            format!("{broker} may lead: its trial had no records to replicate")
+            format!("{broker} may lead: its canary partition had no records to replicate")
         }
         Transition::Cleared(Proof::PersonAgrees(by)) => {
             format!("{broker} may lead: {} says that it works", escape(&by.0))

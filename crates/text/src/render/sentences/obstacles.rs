@@ -351,7 +351,9 @@ fn restore_obstacle(obstacle: &RestoreObstacle, partitions: &str) -> String {
              registered"
         ),
         RestoreObstacle::Suspected(broker) => {
-            format!("{broker} would lead {partitions}, but must first pass a trial of its own")
+            format!(
+                "{broker} would lead {partitions}, but first needs a canary partition of its own"
+            )
         }
         RestoreObstacle::MetadataLagging(broker) => {
             format!("{broker} would lead {partitions}, but lags in the metadata log")

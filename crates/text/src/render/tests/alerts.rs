@@ -223,17 +223,17 @@ fn failed_failback_names_the_broker_and_what_to_check() {
         Response::FailbackFailed,
         expect![[r#"
             b2 cannot lead its partitions again, because other brokers do not fetch from it
-            - It has failed its trial with one partition: the followers did not fetch a new record, or no client wrote one. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
+            - Its canary partition has failed: the followers did not fetch a new record, or no client wrote one. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
             - Details: tanist why inc-4
         "#]],
     );
 }
 
 #[test]
-fn planned_trial_needs_no_undo() {
+fn planned_canary_needs_no_undo() {
     check(
         &[FailedBroker {
-            failback: Failback::TrialPlanned,
+            failback: Failback::CanaryPlanned,
             awaits_proof: true,
             ..failed(2, FindingKind::FollowersCutOff, 1, Recovery::Down)
         }],
@@ -241,7 +241,7 @@ fn planned_trial_needs_no_undo() {
         Response::None,
         expect![[r#"
             other brokers do not fetch from b2
-            - Tanist will later plan a trial in which b2 leads one partition.
+            - Tanist will later plan a canary partition for b2.
             - Check the network from the other brokers to b2, and the address that it advertises to them.
             - Details: tanist why inc-4
         "#]],
@@ -497,18 +497,18 @@ fn alert_without_an_incident_names_the_partitions() {
 }
 
 #[test]
-fn broker_on_trial_is_not_called_back() {
+fn broker_with_a_canary_is_not_called_back() {
     check(
         &[failed(
             2,
             FindingKind::FollowersCutOff,
             1,
-            Recovery::OnTrial,
+            Recovery::LeadsCanary,
         )],
         AffectedPartitions::default(),
         Response::None,
         expect![[r#"
-            Tanist tests with one partition whether b2 can lead again
+            Tanist tests with a canary partition whether b2 can lead again
             - Details: tanist why inc-4
         "#]],
     );

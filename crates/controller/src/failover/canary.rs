@@ -1,7 +1,8 @@
 //! Judges whether a broker that has failed can lead again.
 //!
-//! A trial is part of the broker's replicated record, and not of the plan that began it. So it goes
-//! on if that plan gives way to a failover, or if another node becomes Tanist's leader.
+//! A canary partition is part of the broker's replicated record, and not of the plan that moved it.
+//! So it is still judged if that plan gives way to a failover, or if another node becomes Tanist's
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +10,12 @@ use super::decision::DecisionContext;
 use crate::event::Effect;
 use crate::execution::VERIFY_INTERVAL;
 use crate::records::IncidentRef;
-use tanist_failover::timing::TRIAL_TIMEOUT;
+use tanist_failover::timing::CANARY_TIMEOUT;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::broker_record::{
-    BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial,
+    BrokerOutage, BrokerRecord, Canary, Phase, Proof, Transition,
 };
 use tanist_model::failover::observation::ProbeRequest;
 use tanist_model::kafka::metadata::Partition;
@@ -28,10 +29,10 @@ pub(crate) fn record_transitions(round: &mut DecisionContext<'_, '_>, failing: &
             continue;
         };
 
-        if !matches!(outage.phase, Phase::OnTrial(_))
+        if !matches!(outage.phase, Phase::LeadsCanary(_))
             && let Some(memory) = round.memories.get_mut(&outage.incident)
         {
-            memory.trial_watched_since = None;
+            memory.canary_watched_since = None;
         }
 
         if let Some(transition) = next_transition(round, *broker, record, outage, failing) {
@@ -53,8 +54,8 @@ fn next_transition(
     outage: &BrokerOutage,
     failing: &[BrokerId],
 ) -> Option<Transition> {
-    if let Phase::OnTrial(trial) = &outage.phase {
-        return judge_trial(round, broker, outage.incident, trial, failing);
+    if let Phase::LeadsCanary(canary) = &outage.phase {
+        return judge_canary(round, broker, outage.incident, canary, failing);
     }
     if failing.contains(&broker) || round.step.state.has_intent(outage.incident) {
         return None;
@@ -70,8 +71,8 @@ fn next_transition(
         return Some(Transition::Recovered);
     }
 
-    // A suspected broker leads after a failed trial, or if its failover never ran. Followers that
-    // fetch from it then clear it too.
+    // A suspected broker leads after a failed canary partition, or if its failover never ran.
+    // Followers that fetch from it then clear it too.
     let suspected_at = *record.suspicions.values().max()?;
     let suspected_for = round.snapshot.taken_at.since(suspected_at);
     let since = round.step.now.at.minus(suspected_for);
@@ -79,22 +80,22 @@ fn next_transition(
         .then_some(Transition::Cleared(Proof::FollowersFetched))
 }
 
-/// Returns the result of a trial, or `None` while it goes on.
+/// Returns the result of a canary partition, or `None` while it has none.
 ///
 /// A failure of the broker stalls producers too: their new requests wait behind an old one for up
 /// to 30 s. So for a suspected broker, a log that stops growing is no reason to pass.
-fn judge_trial(
+fn judge_canary(
     round: &mut DecisionContext<'_, '_>,
     broker: BrokerId,
     incident: IncidentId,
-    trial: &Trial,
+    canary: &Canary,
     failing: &[BrokerId],
 ) -> Option<Transition> {
-    let id = trial.partition;
+    let id = canary.partition;
     let known = round.snapshot.metadata.partitions.get(&id);
     let Some(partition) = known.filter(|known| known.leader == Some(broker)) else {
         let may_still_lead = round.step.state.has_intent(incident) || round.predates_last_plan();
-        return (!may_still_lead).then_some(Transition::TrialAbandoned);
+        return (!may_still_lead).then_some(Transition::CanaryAbandoned);
     };
 
     let now = round.step.now.at;
@@ -102,7 +103,7 @@ fn judge_trial(
     let followers = working_followers(partition, failing);
 
     let memory = round.memories.entry(incident).or_default();
-    let since = *memory.trial_watched_since.get_or_insert(now);
+    let since = *memory.canary_watched_since.get_or_insert(now);
 
     let all_have_fetched = followers
         .iter()
@@ -115,10 +116,10 @@ fn judge_trial(
         .log_end_offsets
         .get(&broker)
         .and_then(|own| own.still_for(&id));
-    let is_idle = !trial.needs_fetch && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
-    if !is_idle && now.since(since) < TRIAL_TIMEOUT {
-        if now >= memory.trial_probe_due_at {
-            memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
+    let is_idle = !canary.needs_fetch && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
+    if !is_idle && now.since(since) < CANARY_TIMEOUT {
+        if now >= memory.canary_probe_due_at {
+            memory.canary_probe_due_at = now.plus(VERIFY_INTERVAL);
             let probe = ProbeRequest::Offsets {
                 excluded: failing.iter().copied().collect(),
                 partitions: [id].into(),
@@ -131,8 +132,8 @@ fn judge_trial(
     let stays_behind = followers.iter().any(|follower| {
         !has_fetched(readings, *follower, id, since) && is_behind(readings, *follower, broker, id)
     });
-    if trial.needs_fetch || stays_behind {
-        Some(Transition::TrialFailed)
+    if canary.needs_fetch || stays_behind {
+        Some(Transition::CanaryFailed)
     } else {
         Some(Transition::Cleared(Proof::NothingToFetch))
     }
