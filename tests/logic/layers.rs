@@ -104,7 +104,7 @@ fn decisions_read_no_incident() {
         let tells = TELL_OF_INCIDENTS.iter().any(|path| name.starts_with(path));
         assert!(
             tells || !reads_incidents(&std::fs::read_to_string(&file).unwrap()),
-            "{name} reads an incident: put the fact into `BrokerRecord`"
+            "{name} reads an incident: put the fact into `BrokerStatus`"
         );
     }
 }

@@ -72,7 +72,7 @@ pub struct PlannedWork {
     pub maintenance: BTreeSet<BrokerId>,
     /// They get no leadership unless the request names them.
     pub demoted: BTreeSet<BrokerId>,
-    /// They get none either, because they have failed (`BrokerRecord::may_lead`).
+    /// They get none either, because they have failed (`BrokerStatus::may_lead`).
     pub recovering: BTreeSet<BrokerId>,
     /// They respond slowly, so a demotion chooses them last.
     pub slow: BTreeSet<BrokerId>,

@@ -7,7 +7,7 @@ use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::answer::impact::BrokerTrouble;
 use tanist_model::answer::status::{BrokerView, ObservationView};
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::failover::broker_record::Phase;
+use tanist_model::failover::broker_status::Phase;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::BrokerState;

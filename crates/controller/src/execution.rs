@@ -20,7 +20,7 @@ use tanist_failover::timing::{CANARY_TIMEOUT, REPLICATED_WITHIN};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::broker_record::BrokerRecord;
+use tanist_model::failover::broker_status::BrokerStatus;
 use tanist_model::failover::decision::Decision;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::{COMMIT_TIME_MAX, ProbeRequest};
@@ -620,8 +620,8 @@ impl PlanExecution {
         self.mark_verified();
         self.retract_refused(missing);
 
-        let record = self.recovering_broker(context);
-        if record.and_then(BrokerRecord::unpassed_canary).is_some() {
+        let status = self.recovering_broker(context);
+        if status.and_then(BrokerStatus::unpassed_canary).is_some() {
             if !self.step_outcomes.iter().any(has_moved_partitions) {
                 return Some(self.give_way());
             }
@@ -689,8 +689,8 @@ impl PlanExecution {
         }
     }
 
-    /// Returns the record of the broker that gets its leadership back through this plan.
-    fn recovering_broker<'a>(&self, context: &StepContext<'a>) -> Option<&'a BrokerRecord> {
+    /// Returns the status of the broker that gets its leadership back through this plan.
+    fn recovering_broker<'a>(&self, context: &StepContext<'a>) -> Option<&'a BrokerStatus> {
         if !returns_leadership(&self.plan.origin) {
             return None;
         }
@@ -706,13 +706,13 @@ impl PlanExecution {
         context: &StepContext<'_>,
         since: Timestamp,
     ) -> Option<Body> {
-        let record = self.recovering_broker(context);
-        if record.is_some_and(BrokerRecord::leads_canary) {
+        let status = self.recovering_broker(context);
+        if status.is_some_and(BrokerStatus::leads_canary) {
             let is_overdue = context.now.at.since(since) >= CANARY_TIMEOUT + VERIFY_TIMEOUT;
             return (self.delays_a_failover || is_overdue).then(|| self.give_way());
         }
 
-        if let Some(canary) = record.and_then(BrokerRecord::unpassed_canary) {
+        if let Some(canary) = status.and_then(BrokerStatus::unpassed_canary) {
             let first_step = self.plan.steps.first()?.number;
             let partitions: PartitionSet = [canary.partition].into_iter().collect();
             self.retract(first_step, &partitions, StepRefusal::NotReplicated);

@@ -77,7 +77,7 @@ impl NodeRecords {
             state
                 .brokers
                 .values()
-                .any(|record| record.open_requests.contains(request))
+                .any(|status| status.open_requests.contains(request))
         });
     }
 

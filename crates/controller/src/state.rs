@@ -26,7 +26,7 @@ use tanist_model::basics::canonical_json::{
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::demotion::{Demotions, ReplicaOrders};
-use tanist_model::failover::broker_record::BrokerRecord;
+use tanist_model::failover::broker_status::BrokerStatus;
 use tanist_model::settings::node::NodeSettings;
 use tanist_observe::partition_health::lost_replicas_by_broker;
 
@@ -128,7 +128,7 @@ pub struct State {
     /// The replica orders from before Tanist changed them, until they are restored.
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
     /// What Tanist remembers about brokers that have failed.
-    pub brokers: BTreeMap<BrokerId, BrokerRecord>,
+    pub brokers: BTreeMap<BrokerId, BrokerStatus>,
     /// The last record of each outage that goes on, with its incident and its time.
     pub write_outages: Vec<(Option<IncidentId>, LogTime, WriteOutage)>,
     /// The active alerts by their keys.
@@ -304,7 +304,7 @@ impl State {
         Ok(state)
     }
 
-    /// Returns the pauses and the records of brokers, which limit decisions.
+    /// Returns the pauses and the status of each broker, which limit decisions.
     pub(super) fn active_constraints(
         &self,
         is_paused_by_nodes: bool,
@@ -538,7 +538,7 @@ impl State {
         self.maintenance
             .retain(|_, maintenance| now < maintenance.until);
         self.failback_losses.retain(|_, loss| now < loss.told_until);
-        self.drop_empty_broker_records(now);
+        self.drop_empty_broker_statuses(now);
     }
 
     fn apply_review(&mut self, record: &Record, review: &Review) {

@@ -17,7 +17,7 @@ use super::votes::{self, VoteCount};
 use crate::timing::{FENCED_WITHIN, KAFKA_FENCE_DELAY_MIN, REPLICATED_WITHIN};
 pub use health::{BrokerHealth, ClusterHealth, Contact, Process};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::broker_status::BrokerOutage;
 use tanist_model::failover::finding::{CatchUpResult, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};

@@ -35,7 +35,7 @@ use tanist_model::basics::ids::{
     TopicId,
 };
 use tanist_model::basics::time::{LogTime, Timestamp};
-use tanist_model::failover::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
+use tanist_model::failover::broker_status::{BrokerOutage, CoolDown, Phase, Suspicion};
 use tanist_model::failover::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::missing_records::MissingRecords;

@@ -24,7 +24,7 @@ use super::timing::REPLICATED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangeStep;
-use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::broker_status::Suspicion;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -360,7 +360,7 @@ fn is_gray_failover_doubtful(
         .constraints
         .brokers
         .get(&broker)
-        .and_then(|record| record.cool_down);
+        .and_then(|status| status.cool_down);
     let is_slow_again = kind == FindingKind::SlowFollower
         && snapshot
             .outage(broker)
@@ -511,8 +511,8 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
 /// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5).
 /// Elections and cancels that respond to a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    for record in context.snapshot.constraints.brokers.values() {
-        for request in &record.open_requests {
+    for status in context.snapshot.constraints.brokers.values() {
+        for request in &status.open_requests {
             if conflicts_with(plan, &request.partitions, context) {
                 let OpenRequest {
                     partitions,

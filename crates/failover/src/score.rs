@@ -19,7 +19,7 @@ use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::timing::FENCED_WITHIN;
 use super::votes;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
-use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::failover::broker_status::Eligibility;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{LogEndOffset, Reachability};
 use tanist_model::failover::plan::{

@@ -2,7 +2,7 @@
 //! [`review`], [`decision`] and [`outcome`]. Failbacks and the steps of changes use the same types
 //! from the plan on.
 
-pub mod broker_record;
+pub mod broker_status;
 pub mod decision;
 pub mod fast_failover;
 pub mod finding;

@@ -19,7 +19,7 @@
 //!
 //! - **finding**: a failure kind, with its evidence and each node's vote.
 //! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
-//!   It is a story for people. Decisions read the [record of the broker](failover::broker_record).
+//!   It is a story for people. Decisions read the [status of the broker](failover::broker_status).
 //! - **suspicion**: a failure of a broker that may last although nothing shows it.
 //! - **canary partition**: the one partition that a recovered broker leads before it gets the
 //!   others back.

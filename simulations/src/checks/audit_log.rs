@@ -359,7 +359,7 @@ impl Checks {
             state
                 .brokers
                 .get(broker)
-                .is_none_or(|record| record.cool_down.is_none())
+                .is_none_or(|status| status.cool_down.is_none())
         });
         if let Some((broker, _)) = missing {
             return Some(format!("the cool-down of {broker} is forgotten"));

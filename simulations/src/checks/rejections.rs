@@ -9,7 +9,7 @@ use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::broker_record::Transition;
+use tanist_model::failover::broker_status::Transition;
 use tanist_model::failover::decision::{DecidedAction, Inaction};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Origin, Plan, PlanDigest, Purpose};

@@ -317,7 +317,7 @@ fn sizes(process: &Process, brokers: usize) -> Vec<(&'static str, usize, usize)>
         ),
         ("unread alerts", state.alerts.len(), ALERTS_MAX),
         ("open intents", state.intents.len(), 1),
-        ("records of brokers", state.brokers.len(), brokers),
+        ("broker statuses", state.brokers.len(), brokers),
         (
             "records waiting for a batch",
             backlog.records,

@@ -104,15 +104,15 @@ impl BugInjector {
             InjectedBug::ForgetsCoolDowns => state
                 .brokers
                 .values_mut()
-                .for_each(|record| record.cool_down = None),
+                .for_each(|status| status.cool_down = None),
             InjectedBug::ForgetsSuspicions => state
                 .brokers
                 .values_mut()
-                .for_each(|record| record.suspicions.clear()),
+                .for_each(|status| status.suspicions.clear()),
             InjectedBug::ForgetsRejections => state
                 .brokers
                 .values_mut()
-                .for_each(|record| record.repair.rejections.clear()),
+                .for_each(|status| status.repair.rejections.clear()),
             InjectedBug::ForgetsIntents => state.intents.clear(),
             InjectedBug::ForgetsPause => state.operator_pause = None,
             _ => return None,

@@ -900,7 +900,7 @@ fn repeat_failed_failback(world: &mut World) {
         state
             .brokers
             .get(&broker)
-            .is_some_and(|record| !record.suspicions.is_empty())
+            .is_some_and(|status| !status.suspicions.is_empty())
     };
     let failed = state
         .incidents

@@ -116,7 +116,7 @@ fn hung_disk() -> [ExamQuestion; 2] {
     let case = Case::play("", &["disk-freeze b1", "run 18s"]);
     case.pair("hung disk", "the new leader keeps failing", |decision| {
         let chosen = first_choice(decision);
-        let record = decision
+        let status = decision
             .snapshot
             .constraints
             .brokers
@@ -125,7 +125,7 @@ fn hung_disk() -> [ExamQuestion; 2] {
 
         // The simulated world is too young to have such a past.
         let minute = |number: u64| LogTime::default().plus(Duration::from_mins(number));
-        record.earlier_outages = (0..9).map(|outage| minute(outage * 5)).collect();
+        status.earlier_outages = (0..9).map(|outage| minute(outage * 5)).collect();
         decision.snapshot.taken_at = minute(43);
     })
 }

@@ -23,7 +23,7 @@ use tanist_failover::votes::{authentication_failure, is_slower_than_most};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::basics::time::millis;
-use tanist_model::failover::broker_record::{Phase, Suspicion};
+use tanist_model::failover::broker_status::{Phase, Suspicion};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -307,9 +307,9 @@ fn failed_broker<'a>(
 
     // What is not known must not count as repaired. A canary partition that has failed after a
     // crash has a text of its own.
-    let record = state.brokers.get(&broker);
+    let status = state.brokers.get(&broker);
     let has_only_failed_canary =
-        !cause.is_gray() && record.is_some_and(|record| record.repair.failed_canary.is_some());
+        !cause.is_gray() && status.is_some_and(|status| status.repair.failed_canary.is_some());
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_canary;
     let still_lags = is_still_slow_follower(broker, snapshot);
@@ -340,8 +340,8 @@ fn failed_broker<'a>(
         kind,
         incident: id,
         response: response(id, incident, recovery, situation),
-        failures: record
-            .and_then(|record| record.failures().get(&kind).copied())
+        failures: status
+            .and_then(|status| status.failures().get(&kind).copied())
             .unwrap_or(1),
         deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
         failback: failback(id, broker, situation),
@@ -352,7 +352,7 @@ fn failed_broker<'a>(
             _ => None,
         },
         recovery,
-        isolation: record.and_then(|record| record.isolation),
+        isolation: status.and_then(|status| status.isolation),
         unreplicated_records,
         full_disk: match kind {
             FindingKind::BrokerCrashed
@@ -601,8 +601,8 @@ fn response<'a>(
     } = situation;
     let broker = incident.broker;
     let is_down = recovery == Recovery::Down;
-    let record = state.brokers.get(&broker);
-    let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
+    let status = state.brokers.get(&broker);
+    let has_open_requests = status.is_some_and(|status| !status.open_requests.is_empty());
 
     if let Some((plan, pending)) = state.pending_plan_for(id) {
         let loss = pending
@@ -626,8 +626,8 @@ fn response<'a>(
         if let Some(followers) = &pending.blocking_followers {
             return Response::WouldBlockWrites(*plan, followers);
         }
-        let has_acks_one = record.is_some_and(|record| {
-            record
+        let has_acks_one = status.is_some_and(|status| {
+            status
                 .suspicions
                 .contains_key(&Suspicion::FollowersCutOffWithAcksOne)
         });
@@ -649,7 +649,7 @@ fn response<'a>(
 
     // While the broker has a new failure, people need to read what Tanist does about that.
     let has_finding = situation.health.of(broker).finding.is_some();
-    if !has_finding && record.is_some_and(|record| record.repair.failed_canary.is_some()) {
+    if !has_finding && status.is_some_and(|status| status.repair.failed_canary.is_some()) {
         return Response::FailbackFailed;
     }
 

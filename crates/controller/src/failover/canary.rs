@@ -1,6 +1,6 @@
 //! Judges whether a broker that has failed can lead again.
 //!
-//! A canary partition is part of the broker's replicated record, and not of the plan that moved it.
+//! A canary partition is part of the broker's replicated status, and not of the plan that moved it.
 //! So it is still judged if that plan gives way to a failover, or if another node becomes Tanist's
 //! leader.
 
@@ -14,8 +14,8 @@ use tanist_failover::timing::CANARY_TIMEOUT;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::broker_record::{
-    BrokerOutage, BrokerRecord, Canary, Phase, Proof, Transition,
+use tanist_model::failover::broker_status::{
+    BrokerOutage, BrokerStatus, Canary, Phase, Proof, Transition,
 };
 use tanist_model::failover::observation::ProbeRequest;
 use tanist_model::kafka::metadata::Partition;
@@ -24,8 +24,8 @@ use tanist_observe::readings::{IDLE_AFTER, Readings};
 /// Records what the evidence changes about each broker with an outage. `failing` are the brokers
 /// with a finding.
 pub(crate) fn record_transitions(round: &mut DecisionContext<'_, '_>, failing: &[BrokerId]) {
-    for (broker, record) in &round.step.state.brokers {
-        let Some(outage) = &record.outage else {
+    for (broker, status) in &round.step.state.brokers {
+        let Some(outage) = &status.outage else {
             continue;
         };
 
@@ -35,7 +35,7 @@ pub(crate) fn record_transitions(round: &mut DecisionContext<'_, '_>, failing: &
             memory.canary_watched_since = None;
         }
 
-        if let Some(transition) = next_transition(round, *broker, record, outage, failing) {
+        if let Some(transition) = next_transition(round, *broker, status, outage, failing) {
             let body = Body::BrokerChanged {
                 broker: *broker,
                 transition,
@@ -50,7 +50,7 @@ pub(crate) fn record_transitions(round: &mut DecisionContext<'_, '_>, failing: &
 fn next_transition(
     round: &mut DecisionContext<'_, '_>,
     broker: BrokerId,
-    record: &BrokerRecord,
+    status: &BrokerStatus,
     outage: &BrokerOutage,
     failing: &[BrokerId],
 ) -> Option<Transition> {
@@ -62,8 +62,8 @@ fn next_transition(
     }
 
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated)
-        || record.isolation.is_some()
-        || record.awaits_end_of_finding()
+        || status.isolation.is_some()
+        || status.awaits_end_of_finding()
     {
         if round.health.of(broker).has_lost_followers {
             return None;
@@ -73,7 +73,7 @@ fn next_transition(
 
     // A suspected broker leads after a failed canary partition, or if its failover never ran.
     // Followers that fetch from it then clear it too.
-    let suspected_at = *record.suspicions.values().max()?;
+    let suspected_at = *status.suspicions.values().max()?;
     let suspected_for = round.snapshot.taken_at.since(suspected_at);
     let since = round.step.now.at.minus(suspected_for);
     is_fetched_from(round, broker, since, failing)

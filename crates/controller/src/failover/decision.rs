@@ -648,8 +648,8 @@ impl DecisionContext<'_, '_> {
         }
 
         let state = self.step.state;
-        let record = state.brokers.get(&broker);
-        if record.is_some_and(|record| !record.open_requests.is_empty()) {
+        let status = state.brokers.get(&broker);
+        if status.is_some_and(|status| !status.open_requests.is_empty()) {
             return;
         }
 

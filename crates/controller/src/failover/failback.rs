@@ -8,7 +8,7 @@ use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failba
 use tanist_failover::votes::{fetches_later_than_most, is_slower_than_most};
 use tanist_model::audit::record::Resolution;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
-use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
+use tanist_model::failover::broker_status::{BrokerOutage, BrokerStatus, Phase, Restored};
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
@@ -58,7 +58,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
     let id = outage.incident;
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
-    let Some(record) = round.step.state.brokers.get(&broker) else {
+    let Some(status) = round.step.state.brokers.get(&broker) else {
         return;
     };
 
@@ -67,18 +67,18 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         // `canary.rs` records the next phase.
         Phase::Evacuated | Phase::Isolated | Phase::LeadsCanary(_) => return,
     }
-    if record.repair.failed_canary.is_some() {
+    if status.repair.failed_canary.is_some() {
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotReplicated));
     }
 
     // An open request can last for 30 minutes, and the outage cannot end before it does. A plan
     // for thousands of partitions in each round would only slow this node down.
-    if are_still_open(&outage.held_by_requests, record) && is_stable(broker, snapshot, policy) {
+    if are_still_open(&outage.held_by_requests, status) && is_stable(broker, snapshot, policy) {
         return record_waiting(round, id, Inaction::Held(outage.held_by_requests.clone()));
     }
 
     let original = round.step.state.original_orders_of(broker);
-    let restored = record.repair.restored;
+    let restored = status.repair.restored;
     let resolution = match restored {
         Restored::No => Resolution::Recovered,
         Restored::ByFailback => Resolution::FailedBack,
@@ -143,13 +143,13 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
 }
 
 /// Returns whether the guard has objected to requests, and all of them are still open.
-fn are_still_open(objections: &[Objection], record: &BrokerRecord) -> bool {
+fn are_still_open(objections: &[Objection], status: &BrokerStatus) -> bool {
     if objections.is_empty() {
         return false;
     }
 
     objections.iter().all(|objection| match objection {
-        Objection::OpenRequest { partitions, .. } => record
+        Objection::OpenRequest { partitions, .. } => status
             .open_requests
             .iter()
             .any(|request| request.partitions == *partitions),

@@ -63,12 +63,12 @@ impl OpenRequests {
         self.watches
             .retain(|(id, request), _| is_open(state, *id, request));
 
-        for (broker, record) in &state.brokers {
-            let Some(id) = record.outage.as_ref().map(|outage| &outage.incident) else {
+        for (broker, status) in &state.brokers {
+            let Some(id) = status.outage.as_ref().map(|outage| &outage.incident) else {
                 continue;
             };
 
-            for request in &record.open_requests {
+            for request in &status.open_requests {
                 let has_response = round.step.observations.has_response(request, state.head);
                 let watch = self
                     .watches
@@ -216,7 +216,7 @@ fn is_open(state: &State, incident: IncidentId, request: &OpenRequest) -> bool {
     state
         .broker_of(incident)
         .and_then(|broker| state.brokers.get(&broker))
-        .is_some_and(|record| record.open_requests.contains(request))
+        .is_some_and(|status| status.open_requests.contains(request))
 }
 
 /// Returns the partitions of a request from which Kafka is removing the failed broker.

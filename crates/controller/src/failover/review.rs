@@ -13,7 +13,7 @@ use tanist_failover::timing::ROUND_INTERVAL;
 use tanist_model::audit::change::Change;
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::IncidentId;
-use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::broker_status::BrokerOutage;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::plan::{Action, Plan, PlanDigest};

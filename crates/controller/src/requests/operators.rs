@@ -25,7 +25,7 @@ use tanist_model::audit::record::{Body, Withdrawal};
 use tanist_model::basics::ids::{Actor, BrokerId, IncidentId};
 use tanist_model::basics::input::{DigestPrefix, Reason};
 use tanist_model::basics::risk::Risk;
-use tanist_model::failover::broker_record::{Isolation, Phase, Proof, Transition};
+use tanist_model::failover::broker_status::{Isolation, Phase, Proof, Transition};
 use tanist_model::failover::decision::{DecidedAction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::maintenance::MAINTENANCE_MAX;
@@ -464,9 +464,9 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::NotFailed(broker));
         };
 
-        let record = snapshot.constraints.brokers.get(&broker);
-        if record.is_some_and(|record| {
-            record.phase() == Some(&Phase::Isolated) && record.isolation == Some(Isolation::Done)
+        let status = snapshot.constraints.brokers.get(&broker);
+        if status.is_some_and(|status| {
+            status.phase() == Some(&Phase::Isolated) && status.isolation == Some(Isolation::Done)
         }) {
             return refused(RequestRefusal::AlreadyIsolated(broker));
         }

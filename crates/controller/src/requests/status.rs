@@ -294,7 +294,7 @@ fn incident_view(
             .state
             .brokers
             .get(&broker)
-            .map(|record| record.open_requests.clone())
+            .map(|status| status.open_requests.clone())
             .unwrap_or_default(),
     }
 }

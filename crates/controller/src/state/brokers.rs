@@ -1,4 +1,4 @@
-//! The only code that changes the record of a broker, and the replica orders that its failover has
+//! The only code that changes the status of a broker, and the replica orders that its failover has
 //! replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +11,8 @@ use tanist_model::audit::record::{Body, Record, Resolution};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::broker_record::{
-    BrokerOutage, BrokerRecord, Canary, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX,
+use tanist_model::failover::broker_status::{
+    BrokerOutage, BrokerStatus, Canary, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX,
     Isolation, Phase, Repair, Restored, Suspicion, Transition,
 };
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
@@ -52,7 +52,7 @@ impl State {
         let mut outages: Vec<_> = self
             .brokers
             .iter()
-            .filter_map(|(broker, record)| Some((*broker, record.outage.as_ref()?)))
+            .filter_map(|(broker, status)| Some((*broker, status.outage.as_ref()?)))
             .collect();
         outages.sort_by_key(|(_, outage)| outage.incident);
         outages.into_iter()
@@ -60,16 +60,16 @@ impl State {
 
     /// Returns `None` if the broker has no outage.
     pub fn repair(&self, broker: BrokerId) -> Option<&Repair> {
-        let record = self.brokers.get(&broker)?;
-        record.outage.is_some().then_some(&record.repair)
+        let status = self.brokers.get(&broker)?;
+        status.outage.is_some().then_some(&status.repair)
     }
 
-    /// Returns the sum of [`BrokerRecord::failures`].
+    /// Returns the sum of [`BrokerStatus::failures`].
     pub(crate) fn failure_count(&self, broker: BrokerId) -> u16 {
         let failures = self
             .brokers
             .get(&broker)
-            .map(BrokerRecord::failures)
+            .map(BrokerStatus::failures)
             .unwrap_or_default();
         failures.into_values().fold(0, u16::saturating_add)
     }
@@ -157,18 +157,18 @@ impl State {
     /// Returns whether Tanist will plan a canary partition for a suspected broker by itself.
     /// Otherwise, the next step is a person's. Only texts depend on this.
     pub(crate) fn will_plan_canary(&self, broker: BrokerId, policy: &Policy) -> bool {
-        let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
+        let (Some(status), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
             return false;
         };
         if self.pending_plan_for(outage.incident).is_some()
-            || record.repair.rejections.contains(&Purpose::Failback)
+            || status.repair.rejections.contains(&Purpose::Failback)
         {
             return false;
         }
 
         policy.mode != Mode::Observe
-            && !record.suspicions.is_empty()
-            && record.repair.failed_canary.is_none()
+            && !status.suspicions.is_empty()
+            && status.repair.failed_canary.is_none()
     }
 
     /// Returns whether the failback of a broker includes a partition without a leader.
@@ -192,45 +192,45 @@ impl State {
     }
 
     pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
-        let record = self.brokers.entry(finding.broker).or_default();
-        if record.outage.is_none() {
-            record.repair.began_at = at;
+        let status = self.brokers.entry(finding.broker).or_default();
+        if status.outage.is_none() {
+            status.repair.began_at = at;
         }
 
         // An unreachable broker fails again only after it has responded, or its process has
         // changed. But the signs of a gray failure also begin anew with each pause or restart of a
         // node.
-        if record.repair.fault_left_to_person.is_some_and(|fault| {
+        if status.repair.fault_left_to_person.is_some_and(|fault| {
             finding.kind.is_other_fault_than(fault)
                 || (fault.is_failure() && finding.kind.is_failure())
         }) {
-            begin_other_fault(record, finding);
+            begin_other_fault(status, finding);
         }
 
-        let earlier = record.outage.as_mut();
+        let earlier = status.outage.as_mut();
         let loss_left_to_person = earlier.and_then(|outage| outage.loss_left_to_person.take());
-        retire_outage(record);
-        record.outage = Some(BrokerOutage {
+        retire_outage(status);
+        status.outage = Some(BrokerOutage {
             found_after: finding.unreachable_for,
             loss_left_to_person,
             ..BrokerOutage::new(incident, finding.kind, at)
         });
-        suspect(record, finding, at);
+        suspect(status, finding, at);
     }
 
     pub(super) fn reclassify_outage(&mut self, finding: &Finding, at: LogTime) {
-        let Some(record) = self.brokers.get_mut(&finding.broker) else {
+        let Some(status) = self.brokers.get_mut(&finding.broker) else {
             return;
         };
 
-        suspect(record, finding, at);
-        if let Some(fault) = record.repair.fault_left_to_person
+        suspect(status, finding, at);
+        if let Some(fault) = status.repair.fault_left_to_person
             && finding.kind.is_other_fault_than(fault)
         {
-            begin_other_fault(record, finding);
+            begin_other_fault(status, finding);
         }
 
-        let Some(outage) = &mut record.outage else {
+        let Some(outage) = &mut status.outage else {
             return;
         };
 
@@ -251,17 +251,17 @@ impl State {
             !order.moved_for.is_empty()
         });
 
-        let Some(record) = self.brokers.get_mut(&broker) else {
+        let Some(status) = self.brokers.get_mut(&broker) else {
             return;
         };
 
-        retire_outage(record);
-        record.repair = Repair::default();
-        record.isolation = None;
+        retire_outage(status);
+        status.repair = Repair::default();
+        status.isolation = None;
         match resolution {
             // The broker has recovered, and may be the only one left when the next one fails.
-            Resolution::FailedBack => record.cool_down = None,
-            Resolution::BrokerRemoved | Resolution::Recovered => record.suspicions.clear(),
+            Resolution::FailedBack => status.cool_down = None,
+            Resolution::BrokerRemoved | Resolution::Recovered => status.suspicions.clear(),
             Resolution::Undone => {}
         }
     }
@@ -282,7 +282,7 @@ impl State {
     }
 
     fn can_take(&self, broker: BrokerId, transition: &Transition, at: LogTime) -> bool {
-        let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
+        let (Some(status), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
             // The round that finds that a broker has left the cluster also abandons its canary
             // partition.
             return *transition == Transition::CanaryAbandoned;
@@ -294,7 +294,7 @@ impl State {
         match transition {
             // Suspicions, an isolation and a fault that is left to a person can end in any phase.
             Transition::Cleared(_) => true,
-            Transition::Recovered => record.isolation.is_some() || record.awaits_end_of_finding(),
+            Transition::Recovered => status.isolation.is_some() || status.awaits_end_of_finding(),
             // A round records a new failure or its plan before the result of the canary partition.
             Transition::CanaryAbandoned | Transition::CanaryFailed => match outage.phase {
                 Phase::Confirmed => outage.failed_at == at,
@@ -310,30 +310,30 @@ impl State {
         transition: &Transition,
         at: LogTime,
     ) {
-        let Some(record) = self.brokers.get_mut(&broker) else {
+        let Some(status) = self.brokers.get_mut(&broker) else {
             return;
         };
 
         match transition {
             Transition::Recovered => {
-                record.isolation = None;
-                if record.awaits_end_of_finding() {
-                    end_question(record);
+                status.isolation = None;
+                if status.awaits_end_of_finding() {
+                    end_question(status);
                 }
             }
             Transition::CanaryFailed => {
-                record.repair.failed_canary = record.unpassed_canary().cloned();
-                record.suspicions.insert(Suspicion::FollowersCutOff, at);
+                status.repair.failed_canary = status.unpassed_canary().cloned();
+                status.suspicions.insert(Suspicion::FollowersCutOff, at);
             }
             Transition::CanaryAbandoned => {}
             Transition::Cleared(_) => {
-                record.suspicions.clear();
-                record.repair.failed_canary = None;
-                end_question(record);
+                status.suspicions.clear();
+                status.repair.failed_canary = None;
+                end_question(status);
             }
         }
 
-        if let Some(outage) = &mut record.outage
+        if let Some(outage) = &mut status.outage
             && let Some(next) = phase_after(&outage.phase, transition)
         {
             outage.phase = next;
@@ -346,9 +346,9 @@ impl State {
 
     /// Forgets how often brokers have failed once they have neither an outage nor an alert.
     pub(super) fn forget_settled_failures(&mut self) {
-        for (broker, record) in &mut self.brokers {
-            if record.outage.is_none() && !self.alerts_of_recovered.contains_key(broker) {
-                record.earlier_failures.clear();
+        for (broker, status) in &mut self.brokers {
+            if status.outage.is_none() && !self.alerts_of_recovered.contains_key(broker) {
+                status.earlier_failures.clear();
             }
         }
     }
@@ -374,8 +374,8 @@ impl State {
     /// Both still count if these brokers later get separate plans.
     pub(super) fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
         for (broker, _) in decision.plan.iter().flat_map(Plan::failed_brokers) {
-            let record = self.brokers.get_mut(&broker);
-            let reviews = match record.and_then(|record| record.outage.as_mut()) {
+            let status = self.brokers.get_mut(&broker);
+            let reviews = match status.and_then(|status| status.outage.as_mut()) {
                 Some(outage) if !outage.has_had_plan() => &mut outage.reviews,
                 _ => continue,
             };
@@ -408,13 +408,13 @@ impl State {
 
     pub(super) fn note_rejection(&mut self, plan: &Plan) {
         for (broker, purpose) in plan.purposes() {
-            if let Some(record) = self.brokers.get_mut(&broker)
-                && record.outage.is_some()
+            if let Some(status) = self.brokers.get_mut(&broker)
+                && status.outage.is_some()
             {
-                record.repair.rejections.insert(purpose);
+                status.repair.rejections.insert(purpose);
                 if purpose == Purpose::Failover {
                     let failed = plan.failed_brokers().find(|(failed, _)| *failed == broker);
-                    record.repair.fault_left_to_person = failed.map(|(_, kind)| kind);
+                    status.repair.fault_left_to_person = failed.map(|(_, kind)| kind);
                 }
             }
         }
@@ -424,8 +424,8 @@ impl State {
     /// leaders, so Tanist must be free to take the broker out of the ISRs too.
     pub(super) fn take_back_rejections(&mut self, demoted: &BTreeSet<BrokerId>) {
         for broker in demoted {
-            if let Some(record) = self.brokers.get_mut(broker) {
-                record.repair.rejections.remove(&Purpose::Failover);
+            if let Some(status) = self.brokers.get_mut(broker) {
+                status.repair.rejections.remove(&Purpose::Failover);
             }
         }
     }
@@ -440,8 +440,8 @@ impl State {
             .votes
             .values()
             .any(|vote| vote.gray_failure.is_some());
-        if has_gray_evidence && let Some(record) = self.brokers.get_mut(&finding.broker) {
-            suspect(record, finding, at);
+        if has_gray_evidence && let Some(status) = self.brokers.get_mut(&finding.broker) {
+            suspect(status, finding, at);
         }
     }
 
@@ -457,14 +457,14 @@ impl State {
         let is_counted = followers.records.is_some();
 
         for (broker, kind) in plan.failed_brokers() {
-            if let Some(record) = self.brokers.get_mut(&broker)
-                && let Some(outage) = &mut record.outage
+            if let Some(status) = self.brokers.get_mut(&broker)
+                && let Some(outage) = &mut status.outage
                 && (is_counted || outage.loss_left_to_person.is_none())
             {
                 outage.loss_left_to_person = Some(followers.clone());
-                record.repair.fault_left_to_person.get_or_insert(kind);
+                status.repair.fault_left_to_person.get_or_insert(kind);
                 if is_counted && kind.lacks_followers() {
-                    record
+                    status
                         .suspicions
                         .insert(Suspicion::FollowersCutOffWithAcksOne, at);
                 }
@@ -481,8 +481,8 @@ impl State {
     ) {
         if let Some(broker) = self.broker_of(incident)
             && let Some(canary) = canary_of(plan, broker, snapshot)
-            && let Some(record) = self.brokers.get_mut(&broker)
-            && let Some(outage) = &mut record.outage
+            && let Some(status) = self.brokers.get_mut(&broker)
+            && let Some(outage) = &mut status.outage
         {
             outage.proposed_canary = Some(canary.partition);
         }
@@ -525,9 +525,9 @@ impl State {
 
             // A late request of Tanist looks like a reassignment too, and does cost replicas.
             let is_untouched = order.moved_for.iter().all(|broker| {
-                let record = self.brokers.get(broker);
+                let status = self.brokers.get(broker);
                 partition.isr.contains(broker)
-                    && record.is_none_or(|record| record.open_requests.is_empty())
+                    && status.is_none_or(|status| status.open_requests.is_empty())
             });
             if is_untouched && self.intents.is_empty() && order.replicas == partition.replicas {
                 self.original_orders.remove(id);
@@ -545,47 +545,47 @@ impl State {
         snapshot: &Snapshot,
         cool_down_until: LogTime,
     ) {
-        let Some(record) = self.brokers.get_mut(&broker) else {
+        let Some(status) = self.brokers.get_mut(&broker) else {
             return;
         };
-        let Some(outage) = &mut record.outage else {
+        let Some(outage) = &mut status.outage else {
             return;
         };
 
         // An undo is a person's own failback, and Tanist must be free to finish what it leaves out.
         if let Origin::Undo { .. } = plan.origin {
-            record.repair.rejections.remove(&Purpose::Failback);
+            status.repair.rejections.remove(&Purpose::Failback);
         }
 
         if plan.isolated_broker().is_some() {
-            record.isolation = Some(Isolation::Started);
+            status.isolation = Some(Isolation::Started);
             outage.phase = Phase::Isolated;
             return;
         }
 
         if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
             outage.phase = Phase::Evacuated;
-            end_question(record);
-            record.cool_down = Some(CoolDown {
+            end_question(status);
+            status.cool_down = Some(CoolDown {
                 cause: kind,
                 until: cool_down_until,
             });
             self.remember_original_orders(broker, &plan.undo);
         } else if let Some(canary) = canary_of(plan, broker, snapshot) {
             outage.phase = Phase::LeadsCanary(canary);
-            record.repair.failed_canary = None;
+            status.repair.failed_canary = None;
         }
     }
 
     pub(super) fn end_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
-        let Some(record) = self.brokers.get_mut(&broker) else {
+        let Some(status) = self.brokers.get_mut(&broker) else {
             return;
         };
-        let Some(outage) = &mut record.outage else {
+        let Some(outage) = &mut status.outage else {
             return;
         };
 
-        note_outcome(&mut record.repair, plan, outcome);
+        note_outcome(&mut status.repair, plan, outcome);
         outage.excess_records = outage.excess_records.saturating_add(outcome.excess_records);
 
         let mut has_failed = is_attempt(plan, outcome);
@@ -606,7 +606,7 @@ impl State {
             }
 
             match &step.action {
-                Action::Isolate { .. } => record.isolation = isolation_after(&result.status),
+                Action::Isolate { .. } => status.isolation = isolation_after(&result.status),
                 Action::RemoveFromIsr {
                     broker: removed,
                     moves,
@@ -637,11 +637,11 @@ impl State {
             .open_requests
             .iter()
             .filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
-        record.open_requests.extend(own_requests.cloned());
+        status.open_requests.extend(own_requests.cloned());
 
         // If the outcome is unknown, the original orders stay. The next failback finds out which
         // are restored. They also stay until the broker's canary partition has passed.
-        let awaits_proof = record.unpassed_canary().is_some();
+        let awaits_proof = status.unpassed_canary().is_some();
         if returns_leadership(&plan.origin) && outcome.has_worked() && !awaits_proof {
             for step in &outcome.steps {
                 if let StepStatus::Done { applied, .. } = &step.status {
@@ -653,20 +653,20 @@ impl State {
     }
 
     pub(super) fn end_request(&mut self, broker: BrokerId, request: &OpenRequest) {
-        if let Some(record) = self.brokers.get_mut(&broker)
-            && let Some(position) = record.open_requests.iter().position(|open| open == request)
+        if let Some(status) = self.brokers.get_mut(&broker)
+            && let Some(position) = status.open_requests.iter().position(|open| open == request)
         {
-            record.open_requests.remove(position);
+            status.open_requests.remove(position);
         }
     }
 
-    pub(super) fn drop_empty_broker_records(&mut self, now: LogTime) {
-        self.brokers.retain(|_, record| {
-            record.cool_down.take_if(|cool_down| now >= cool_down.until);
-            record
+    pub(super) fn drop_empty_broker_statuses(&mut self, now: LogTime) {
+        self.brokers.retain(|_, status| {
+            status.cool_down.take_if(|cool_down| now >= cool_down.until);
+            status
                 .earlier_outages
                 .retain(|began| now.since(*began) < EARLIER_OUTAGES_KEPT_FOR);
-            *record != BrokerRecord::default()
+            *status != BrokerStatus::default()
         });
     }
 
@@ -733,17 +733,17 @@ fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
 }
 
 /// Ends the present outage. It is remembered if the broker has failed.
-fn retire_outage(record: &mut BrokerRecord) {
-    record.earlier_failures = record.failures();
-    let Some(outage) = record.outage.take() else {
+fn retire_outage(status: &mut BrokerStatus) {
+    status.earlier_failures = status.failures();
+    let Some(outage) = status.outage.take() else {
         return;
     };
 
     if outage.is_failure() {
-        record.earlier_outages.push(outage.failed_at);
+        status.earlier_outages.push(outage.failed_at);
     }
-    if record.earlier_outages.len() > EARLIER_OUTAGES_MAX {
-        record.earlier_outages.remove(0);
+    if status.earlier_outages.len() > EARLIER_OUTAGES_MAX {
+        status.earlier_outages.remove(0);
     }
 }
 
@@ -765,17 +765,17 @@ fn note_outcome(repair: &mut Repair, plan: &Plan, outcome: &Outcome) {
     }
 }
 
-fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
-    record
+fn suspect(status: &mut BrokerStatus, finding: &Finding, at: LogTime) {
+    status
         .suspicions
         .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
 }
 
 /// Ends the rejection of a failover, and the question about its missing records.
-fn end_question(record: &mut BrokerRecord) {
-    record.repair.fault_left_to_person = None;
-    record.repair.rejections.remove(&Purpose::Failover);
-    if let Some(outage) = &mut record.outage {
+fn end_question(status: &mut BrokerStatus) {
+    status.repair.fault_left_to_person = None;
+    status.repair.rejections.remove(&Purpose::Failover);
+    if let Some(outage) = &mut status.outage {
         outage.loss_left_to_person = None;
     }
 }
@@ -785,13 +785,13 @@ fn end_question(record: &mut BrokerRecord) {
 /// The missing records of an earlier fault may still be only on this broker, and the new fault can
 /// keep Tanist from counting them. So their number becomes unknown, which any reading of the broker
 /// settles.
-fn begin_other_fault(record: &mut BrokerRecord, finding: &Finding) {
-    let outage = record.outage.as_ref();
+fn begin_other_fault(status: &mut BrokerStatus, finding: &Finding) {
+    let outage = status.outage.as_ref();
     let was_loss_left_to_person = outage.is_some_and(|outage| outage.loss_left_to_person.is_some());
-    end_question(record);
+    end_question(status);
 
-    if was_loss_left_to_person && let Some(outage) = &mut record.outage {
-        record.repair.fault_left_to_person = Some(finding.kind);
+    if was_loss_left_to_person && let Some(outage) = &mut status.outage {
+        status.repair.fault_left_to_person = Some(finding.kind);
         outage.loss_left_to_person = Some(BlockingFollowers {
             cause: ElectionObstacle::UnreadLeader,
             brokers: [finding.broker].into(),

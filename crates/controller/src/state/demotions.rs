@@ -12,7 +12,7 @@ use tanist_model::basics::time::{LogTime, millis};
 use tanist_model::change::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_demoted_last};
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::failover::broker_status::Eligibility;
 use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 
 use super::State;
@@ -43,8 +43,8 @@ impl State {
         let recovering = self
             .brokers
             .iter()
-            .filter(|(_, record)| {
-                record.outage.is_some() && record.may_lead(now) != Eligibility::Yes
+            .filter(|(_, status)| {
+                status.outage.is_some() && status.may_lead(now) != Eligibility::Yes
             })
             .map(|(broker, _)| *broker)
             .collect();

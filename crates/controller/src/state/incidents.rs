@@ -1,7 +1,7 @@
 //! Incidents: the story that people are told about each outage.
 //!
 //! No decision reads an incident, and `tests/logic/layers.rs` checks that. A fact that a decision
-//! needs belongs in the broker's record, where the story can read it too.
+//! needs belongs in the broker's status, where the story can read it too.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use tanist_model::failover::review::Review;
 /// Tanist finds brokers that fail at the same moment within this time, also if one is only silent.
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);
 
-/// What people are told about the newest failure of a broker. Its cause is in the broker's record.
+/// What people are told about the newest failure of a broker. Its cause is in the broker's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Incident {
     pub broker: BrokerId,

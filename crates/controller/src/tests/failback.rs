@@ -8,7 +8,7 @@ use tanist_failover::policy::{ApprovalPolicy, Mode, Policy};
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::audit::record::{Body, Resolution};
 use tanist_model::basics::ids::{BrokerId, IncidentId, Person};
-use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::broker_status::Suspicion;
 use tanist_model::failover::decision::RestoreObstacle;
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::plan::Origin;
@@ -52,7 +52,7 @@ fn failback_closes_the_incident() {
             .state()
             .brokers
             .values()
-            .all(|record| record.cool_down.is_none()),
+            .all(|status| status.cool_down.is_none()),
         "a recovered broker is no longer the last choice"
     );
 }

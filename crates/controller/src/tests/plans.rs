@@ -13,7 +13,7 @@ use tanist_model::audit::record::Body;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::ids::{BrokerId, Term};
 use tanist_model::change::request::ChangeCommand;
-use tanist_model::failover::broker_record::CoolDown;
+use tanist_model::failover::broker_status::CoolDown;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::fast_failover::{OpenRequest, RequestEnd};
 use tanist_model::failover::observation::Fact;

@@ -10,7 +10,7 @@ use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::record::{Body, NodeVersion, RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
-use tanist_model::failover::broker_record::{Phase, Transition};
+use tanist_model::failover::broker_status::{Phase, Transition};
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::operator::request::RequestBody;
 
@@ -168,7 +168,7 @@ fn expired_cool_down_is_dropped_by_the_next_record() {
             .state()
             .brokers
             .values()
-            .any(|record| record.cool_down.is_some())
+            .any(|status| status.cool_down.is_some())
     );
 
     world.skip(Duration::from_secs(2));
@@ -179,7 +179,7 @@ fn expired_cool_down_is_dropped_by_the_next_record() {
             .state()
             .brokers
             .values()
-            .all(|record| record.cool_down.is_none())
+            .all(|status| status.cool_down.is_none())
     );
 }
 

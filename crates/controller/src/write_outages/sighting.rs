@@ -70,8 +70,8 @@ impl Sighting {
 
         // The readings show a wait up to one interval late. In a canary partition, it has
         // probably begun with the election.
-        for record in snapshot.constraints.brokers.values() {
-            if let Some(canary) = record.unpassed_canary()
+        for status in snapshot.constraints.brokers.values() {
+            if let Some(canary) = status.unpassed_canary()
                 && let Some(since) = waits_since.get_mut(&canary.partition)
             {
                 let elected_at = now.minus(snapshot.taken_at.since(canary.began_at));

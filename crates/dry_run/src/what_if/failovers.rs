@@ -344,9 +344,9 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     constraints.isolation = None;
 
     // An earlier outage would give the new one its name.
-    for (broker, record) in &mut constraints.brokers {
+    for (broker, status) in &mut constraints.brokers {
         if failure.brokers.contains(broker) {
-            record.outage = None;
+            status.outage = None;
         }
     }
 

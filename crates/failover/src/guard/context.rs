@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::policy::{Mode, Policy};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, Rack};
-use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::broker_status::Suspicion;
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report,
@@ -296,7 +296,7 @@ impl GuardContext<'_> {
             .brokers
             .get(&broker)
             .into_iter()
-            .flat_map(|record| record.suspicions.keys().copied())
+            .flat_map(|status| status.suspicions.keys().copied())
     }
 
     pub(super) fn is_suspected(&self, broker: BrokerId) -> bool {

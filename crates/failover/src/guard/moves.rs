@@ -260,8 +260,8 @@ fn may_fail_over_fast(
         .iter()
         .filter(|(broker, _)| **broker != failed);
     let has_no_response = snapshot.has_failover_without_response(failed)
-        || others.any(|(_, record)| {
-            record
+        || others.any(|(_, status)| {
+            status
                 .open_requests
                 .iter()
                 .any(|request| request.partitions.contains(id))

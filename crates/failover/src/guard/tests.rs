@@ -11,7 +11,7 @@ use crate::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::{ChangeStage, ChangeStep, ReplicaChange};
-use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::broker_status::BrokerOutage;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ClientTraffic;
@@ -510,8 +510,8 @@ fn process_ended() {
 fn rejection_holds_only_plans_with_its_purpose() {
     let objections = |purpose| {
         let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
-        let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
-        record.repair.rejections.insert(purpose);
+        let status = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+        status.repair.rejections.insert(purpose);
         held(guard(&plan, Some(&finding), &snapshot, &policy))
     };
 
@@ -671,8 +671,8 @@ fn steps_share_the_limit_of_their_plan() {
 fn plans_share_the_limit_of_their_failover() {
     let ruling_after = |excess_records, missing_records: &str| {
         let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(missing_records));
-        let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
-        record.outage = Some(BrokerOutage {
+        let status = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+        status.outage = Some(BrokerOutage {
             excess_records,
             ..BrokerOutage::new(IncidentId(5), finding.kind, snapshot.taken_at)
         });

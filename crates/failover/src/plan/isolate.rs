@@ -29,10 +29,10 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
     let Some(limits) = &snapshot.constraints.isolation else {
         return false;
     };
-    let Some(record) = snapshot.constraints.brokers.get(&finding.broker) else {
+    let Some(status) = snapshot.constraints.brokers.get(&finding.broker) else {
         return false;
     };
-    if record.outage.is_none() {
+    if status.outage.is_none() {
         return false;
     }
 
@@ -63,7 +63,7 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         stalled_for >= limits.after
     };
 
-    record.isolation.is_none() && hangs_for >= limits.after && is_missed_by_kafka
+    status.isolation.is_none() && hangs_for >= limits.after && is_missed_by_kafka
 }
 
 fn silent_for(seen: &BrokerObservation) -> Duration {

@@ -400,7 +400,7 @@ fn objection_to(
         .brokers
         .iter()
         .filter(|(other, _)| **other != broker)
-        .flat_map(|(_, record)| &record.open_requests);
+        .flat_map(|(_, status)| &status.open_requests);
 
     // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is
     // based on it could overwrite the reassignment or cost replicas. So the actuator reads the

@@ -14,7 +14,7 @@ use crate::change::plan::ChangeStep;
 use crate::change::recovery::RecoveryScope;
 use crate::change::request::ChangeRequest;
 use crate::change::restart::{KafkaProcess, RestartEvent};
-use crate::failover::broker_record::Transition;
+use crate::failover::broker_status::Transition;
 use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use crate::failover::plan::Action;
 use crate::operator::audit_search::AuditSearch;

@@ -18,7 +18,7 @@ use crate::basics::ids::{
 use crate::basics::input::Reason;
 use crate::basics::time::{LogTime, Millis};
 use crate::change::restart::RestartEvent;
-use crate::failover::broker_record::Transition;
+use crate::failover::broker_status::Transition;
 use crate::failover::decision::{Decision, Inaction};
 use crate::failover::fast_failover::{OpenRequest, RequestEnd};
 use crate::failover::finding::Finding;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
+use super::broker_status::{BrokerOutage, BrokerStatus, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
 use super::fast_failover::KafkaRelease;
 use super::missing_records::MissingRecords;
 use super::observation::{LogEndOffset, ProbeError, ProbeKind, ReadScope, Report};
@@ -135,12 +135,12 @@ impl Snapshot {
 
     /// Returns when the remembered earlier outages of a broker began, oldest first.
     pub fn earlier_outages(&self, broker: BrokerId) -> &[LogTime] {
-        let Some(record) = self.constraints.brokers.get(&broker) else {
+        let Some(status) = self.constraints.brokers.get(&broker) else {
             return &[];
         };
 
         // The state forgets old outages only with the next record.
-        let began = &record.earlier_outages;
+        let began = &status.earlier_outages;
         let too_old =
             began.partition_point(|at| self.taken_at.since(*at) >= EARLIER_OUTAGES_KEPT_FOR);
         began.get(too_old..).unwrap_or_default()
@@ -188,25 +188,25 @@ impl Snapshot {
     /// Returns whether Kafka has left a fast failover without a response: one for this broker, or
     /// one for another broker that is still open.
     pub fn has_failover_without_response(&self, broker: BrokerId) -> bool {
-        self.constraints.brokers.iter().any(|(id, record)| {
-            let outage = record.outage.as_ref();
+        self.constraints.brokers.iter().any(|(id, status)| {
+            let outage = status.outage.as_ref();
             outage.is_some_and(|outage| outage.has_failover_without_response)
-                && (*id == broker || !record.open_requests.is_empty())
+                && (*id == broker || !status.open_requests.is_empty())
         })
     }
 
-    /// See [`BrokerRecord::may_lead`].
+    /// See [`BrokerStatus::may_lead`].
     pub fn may_lead(&self, broker: BrokerId) -> Eligibility {
         self.constraints
             .brokers
             .get(&broker)
-            .map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
+            .map_or(Eligibility::Yes, |status| status.may_lead(self.taken_at))
     }
 
     /// Returns whether a person's rejection holds back plans with this purpose for the broker.
     pub fn is_rejected(&self, broker: BrokerId, purpose: Purpose) -> bool {
-        let record = self.constraints.brokers.get(&broker);
-        record.is_some_and(|record| record.repair.rejections.contains(&purpose))
+        let status = self.constraints.brokers.get(&broker);
+        status.is_some_and(|status| status.repair.rejections.contains(&purpose))
     }
 
     /// Returns the broker whose outage an open incident is about.
@@ -261,7 +261,7 @@ pub struct ActiveConstraints {
     /// The incident whose plan is running. Only one disruptive plan runs at a time.
     pub in_flight: Option<IncidentId>,
     /// What Tanist remembers about brokers that have failed.
-    pub brokers: BTreeMap<BrokerId, BrokerRecord>,
+    pub brokers: BTreeMap<BrokerId, BrokerStatus>,
     /// `None` if the Raft leader has no `isolate.command`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLimits>,

@@ -11,7 +11,7 @@ use tanist_model::basics::ids::{Actor, BrokerId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning};
 use tanist_model::change::recovery::Loss;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::broker_record::BrokerRecord;
+use tanist_model::failover::broker_status::BrokerStatus;
 use tanist_model::failover::review::{PlanStage, ReviewBrief};
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_model::settings::people::PersonSetting;
@@ -30,7 +30,7 @@ const VALUE_CHARS_MAX: usize = 20;
 pub fn build_change_brief(
     change: &Change,
     metadata: Option<&ClusterMetadata>,
-    brokers: &BTreeMap<BrokerId, BrokerRecord>,
+    brokers: &BTreeMap<BrokerId, BrokerStatus>,
     policy: &Policy,
     wall_ms: u64,
 ) -> ReviewBrief {
@@ -137,10 +137,10 @@ fn undo_text(plan: &ChangePlan) -> &'static str {
 }
 
 /// Kafka lists a broker with a gray failure as active.
-fn open_outages(brokers: &BTreeMap<BrokerId, BrokerRecord>) -> Vec<String> {
+fn open_outages(brokers: &BTreeMap<BrokerId, BrokerStatus>) -> Vec<String> {
     brokers
         .iter()
-        .filter_map(|(broker, record)| Some(past_problem(record.outage.as_ref()?.cause, *broker)))
+        .filter_map(|(broker, status)| Some(past_problem(status.outage.as_ref()?.cause, *broker)))
         .take(BROKERS_NAMED_MAX)
         .map(|problem| format!("An incident is still open: {problem}."))
         .collect()

@@ -8,7 +8,7 @@ use tanist_failover::detect::detect;
 use tanist_failover::policy::Policy;
 use tanist_failover::votes;
 use tanist_model::basics::ids::{BrokerId, NodeId};
-use tanist_model::failover::broker_record::{EARLIER_OUTAGES_MAX, Suspicion};
+use tanist_model::failover::broker_status::{EARLIER_OUTAGES_MAX, Suspicion};
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
@@ -146,8 +146,8 @@ fn outage_text(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
         duration_text(snapshot.taken_at.since(outage.failed_at)),
         sentences::past_problem(outage.cause, broker)
     );
-    let record = snapshot.constraints.brokers.get(&broker)?;
-    if record.repair.failed_canary.is_some() {
+    let status = snapshot.constraints.brokers.get(&broker)?;
+    if status.repair.failed_canary.is_some() {
         text += " Its last canary partition has failed.";
     }
     Some(text)

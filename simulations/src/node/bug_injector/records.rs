@@ -13,7 +13,7 @@ use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_by
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::ChangeStep;
-use tanist_model::failover::broker_record::Transition;
+use tanist_model::failover::broker_status::Transition;
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::outcome::FailoverStage;
 use tanist_model::failover::plan::{Action, Move, Origin, Plan};

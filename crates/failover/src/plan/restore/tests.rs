@@ -6,7 +6,7 @@ use crate::fixture::{parse, partition, show_plan};
 use crate::guard::guard;
 use crate::plan::{plan_failback, plan_undo};
 use tanist_model::basics::ids::{BrokerId, IncidentId, Person};
-use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::broker_status::BrokerOutage;
 use tanist_model::failover::decision::{NoPlan, RestoreObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{OriginalAssignment, Plan};
@@ -94,8 +94,8 @@ fn early_undo_waits_for_all_partitions_of_the_broker() {
     let (mut snapshot, mut policy) = parse(&format!("{UNDONE}p0 led b2 of 2,3,1 isr 2,3\n"));
     let incident = IncidentId(5);
     let outage = BrokerOutage::new(incident, FindingKind::BrokerCrashed, snapshot.taken_at);
-    let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
-    record.outage = Some(outage);
+    let status = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+    status.outage = Some(outage);
     let ann = Person("ann".to_owned());
 
     assert_eq!(
@@ -261,8 +261,8 @@ fn check_canary(rates: &[u64], proposed: Option<i32>, expected: i32) {
         .map(|(number, rate)| format!("grows p{number} {rate} 1000\n"))
         .collect();
     let (mut snapshot, policy) = parse(&format!("{UNDONE}{}", lines.concat()));
-    let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
-    record.outage = Some(BrokerOutage {
+    let status = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+    status.outage = Some(BrokerOutage {
         proposed_canary: proposed.map(partition),
         ..BrokerOutage::new(IncidentId(5), FindingKind::BrokerCrashed, snapshot.taken_at)
     });

@@ -8,7 +8,7 @@ use tanist_model::answer::incident::Takeovers;
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::broker_record::Isolation;
+use tanist_model::failover::broker_status::Isolation;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ProbeError;

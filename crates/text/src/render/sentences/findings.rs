@@ -1,7 +1,7 @@
 //! Sentences about a failed broker: its problem, the votes of the nodes and the evidence.
 
 use tanist_model::basics::ids::{BrokerId, NodeId};
-use tanist_model::failover::broker_record::{Proof, Transition};
+use tanist_model::failover::broker_status::{Proof, Transition};
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
@@ -71,7 +71,7 @@ pub(in crate::render) fn broker_state(
     }
 }
 
-/// Says how Tanist's record of a broker has changed.
+/// Says how the status of a broker has changed.
 pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
     match transition {
         Transition::Recovered => format!("{broker} passes Tanist's probes"),

@@ -1,7 +1,7 @@
 //! What Tanist remembers about each broker. All nodes derive it from the committed records.
 //!
 //! Some failures show only while a broker leads, so their failover removes all signs of them. An
-//! incident tells people the story of a failure, but decisions read this record.
+//! incident tells people the story of a failure, but decisions read this status.
 //! `docs/internals/controller.md` shows the phases in a diagram.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ pub const EARLIER_OUTAGES_KEPT_FOR: Duration = Duration::from_hours(24);
 /// The default describes a broker against which Tanist holds nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct BrokerRecord {
+pub struct BrokerStatus {
     /// A new failure replaces the whole value. All other fields survive it.
     #[serde(skip_serializing_if = "is_default")]
     pub outage: Option<BrokerOutage>,
@@ -213,7 +213,7 @@ pub enum Proof {
     PersonAgrees(Person),
 }
 
-/// A change of a [`BrokerRecord`] that follows neither from a finding nor from a plan.
+/// A change of a [`BrokerStatus`] that follows neither from a finding nor from a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Transition {
@@ -258,7 +258,7 @@ pub enum Isolation {
     Failed,
 }
 
-impl BrokerRecord {
+impl BrokerStatus {
     /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
     /// ask this.
     pub fn may_lead(&self, now: LogTime) -> Eligibility {
