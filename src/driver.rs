@@ -25,7 +25,7 @@ use tanist_controller::{Controller, Now};
 use tanist_failover::policy::Mode;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::audit::gap::AuditGap;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 use tanist_model::failover::maintenance::Maintenances;
@@ -70,13 +70,14 @@ pub struct Inputs {
 /// What the driver tells the other parts of a node. By default, nothing listens.
 #[derive(Debug)]
 pub struct Outputs {
-    /// Committed records, in log order.
+    /// Committed audit records, in log order.
     pub history: mpsc::UnboundedSender<HistoryUpdate>,
     /// Copies of the probe's observations, for the monitor.
     pub observations: mpsc::Sender<Observation>,
     /// The requests that the monitor answers, for this node and for the others.
     pub monitor_requests: mpsc::Sender<PendingRequest>,
-    /// The last committed record of this node, and the last stored one of each node that it hears.
+    /// The last committed audit record of this node, and the last stored one of each node that it
+    /// hears.
     pub audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     /// All active alerts, or `None` while another node sends them to people.
     pub notifications: watch::Sender<Option<Vec<Notification>>>,
@@ -111,7 +112,7 @@ impl Default for Outputs {
 #[derive(Debug)]
 pub enum HistoryUpdate {
     Record(Box<CommittedRecord>),
-    /// A snapshot replaced the state. Fetch the missing records up to here from another node.
+    /// A snapshot replaced the state. Fetch the missing audit records up to here from another node.
     FetchUpTo(ChainHead),
     /// All gaps that committed records have named so far.
     Gaps(Vec<AuditGap>),
@@ -152,8 +153,8 @@ pub struct Driver<P, A, L, V> {
     outputs: Outputs,
     now: fn() -> Now,
     operations: JoinSet<Event>,
-    /// Decodes a large record, and returns it with the committed entry that completes it.
-    decoding: JoinSet<(RaftIndex, Vec<u8>, Option<Record>)>,
+    /// Decodes a large audit record, and returns it with the committed entry that completes it.
+    decoding: JoinSet<(RaftIndex, Vec<u8>, Option<AuditRecord>)>,
     /// Events of the Raft log that wait until the large record is applied.
     delayed: Vec<ConsensusEvent>,
     router: Router<oneshot::Sender<OperatorResponse>>,
@@ -267,7 +268,7 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
     }
 
     fn handle_consensus_event(&mut self, event: ConsensusEvent) -> Result<(), StopReason> {
-        // The log must stay in order, so its events wait while a large record is decoded. The
+        // The log must stay in order, so its events wait while a large audit record is decoded. The
         // reports of the other nodes do not wait, because they soon become too old to count as
         // votes. A change of the role waits too, so the actuator may not know yet that this node no
         // longer leads. A running step still ends at its time limit, which is shorter than an
@@ -348,7 +349,7 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
 
     fn apply_decoded(
         &mut self,
-        decoded: Result<(RaftIndex, Vec<u8>, Option<Record>), JoinError>,
+        decoded: Result<(RaftIndex, Vec<u8>, Option<AuditRecord>), JoinError>,
     ) -> Result<(), StopReason> {
         let (index, entry, record) =
             decoded.map_err(|error| StopReason::TaskPanicked(error.to_string()))?;

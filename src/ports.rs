@@ -53,7 +53,7 @@ pub trait Actuator: Send + Sync {
     ) -> impl Future<Output = ReadBackResult> + Send;
 }
 
-/// Replicates records through Raft, reports the Raft leader, and carries messages between the
+/// Replicates audit records through Raft, reports the Raft leader, and carries messages between the
 /// nodes.
 ///
 /// Returns committed entries in log order, each once. Reports a role before the first entry that is
@@ -101,8 +101,9 @@ pub enum ConsensusEvent {
     },
     /// Call [`Consensus::save_snapshot`] with the state as it is after all earlier events.
     SnapshotWanted {
-        /// The log index of this state. It can be higher than the last committed record, because
-        /// member changes are entries too. A snapshot with a lower index would lack a new member.
+        /// The log index of this state. It can be higher than the last committed audit record,
+        /// because member changes are entries too. A snapshot with a lower index would lack a new
+        /// member.
         index: RaftIndex,
     },
     MessageReceived {

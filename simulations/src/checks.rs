@@ -1,8 +1,8 @@
 //! Checks the invariants of Tanist and of the simulated world while a simulation runs.
 //! [`INVARIANTS`] lists them, and `schedule` says when each one is checked.
 //!
-//! The checks share no code with what they check. They use the committed records and the true state
-//! of the simulated cluster.
+//! The checks share no code with what they check. They use the committed audit records and the true
+//! state of the simulated cluster.
 
 mod alerts;
 mod audit_log;
@@ -155,7 +155,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S7",
-        "all nodes have the same records and derive the same state from them",
+        "all nodes have the same audit records and derive the same state from them",
     ),
     ("S8", "queues, logs and tables stay within their limits"),
     (
@@ -317,7 +317,7 @@ pub(crate) struct BrokerFault {
     pub(crate) kind: FaultKind,
     pub(crate) began_at: Timestamp,
     pub(crate) ended_at: Option<Timestamp>,
-    /// When a record of Tanist first named this fault.
+    /// When an audit record of Tanist first named this fault.
     pub(crate) reported_at: Option<Timestamp>,
 }
 
@@ -407,7 +407,7 @@ struct SendPermit {
     failed: Option<u16>,
     /// A step without a response that has not been read back yet.
     without_response: Option<u16>,
-    /// Whether a record has confirmed the plan since its last step.
+    /// Whether an audit record has confirmed the plan since its last step.
     confirmed: bool,
 }
 
@@ -441,10 +441,10 @@ pub(crate) struct Checks {
     permits: BTreeMap<NodeId, Vec<SendPermit>>,
     /// When each node first sent its uncommitted Raft entries, by its own clock.
     entries_sent_at: BTreeMap<NodeId, BTreeMap<(Term, RaftIndex), Timestamp>>,
-    /// The plan's record, the step and the start time of each operation.
+    /// The plan's audit record, the step and the start time of each operation.
     operations: BTreeMap<(NodeId, OperationId), (RecordIndex, u16, Timestamp)>,
     sent_writes: VecDeque<execution::SentWrite>,
-    /// Hashes of all records. The fields below hold the state that follows from them.
+    /// Hashes of all audit records. The fields below hold the state that follows from them.
     chain: BTreeMap<RecordIndex, Digest>,
     head: Option<ChainHead>,
     log_started: Option<(Timestamp, LogTime)>,

@@ -10,7 +10,7 @@ use crate::kafka::Kafka;
 use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use crate::outage_meter::{OutageMeter, Refusal, Refusals};
 use tanist_model::audit::cost::{Cost, CostMeter, DEFINITE_PARTITIONS_MAX};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
@@ -50,7 +50,7 @@ struct RecordedOutage {
 pub struct RunDetails {
     /// From when until when any partition refused writes.
     pub true_outages: Vec<[u64; 2]>,
-    /// The same according to Tanist's records. These can overlap.
+    /// The same according to Tanist's audit records. These can overlap.
     pub recorded_outages: Vec<[u64; 2]>,
     /// For each partition that refuses writes at the end: since when, and its ISR of that time.
     pub still_out: Vec<(u64, Vec<BrokerId>)>,
@@ -66,7 +66,7 @@ struct Claim {
     /// Earlier refusals belong to the broker's previous failure.
     not_before: Timestamp,
     opened_at: Timestamp,
-    /// Of the newest record that judges the broker.
+    /// Of the newest audit record that judges the broker.
     updated_at: Timestamp,
     meter: CostMeter,
     /// Whether a decision has met a throttle or a reassignment. Writes can then wait for seconds
@@ -89,7 +89,7 @@ pub(crate) struct Reality<'a> {
 }
 
 impl Claims {
-    pub(crate) fn note(&mut self, record: &Record, now: Timestamp) {
+    pub(crate) fn note(&mut self, record: &AuditRecord, now: Timestamp) {
         self.note_details(record, now);
         let Some(incident) = record.incident else {
             return;
@@ -147,7 +147,7 @@ impl Claims {
             .or_else(|| recorded.find_map(|one| one.exaggeration(real)))
     }
 
-    fn note_details(&mut self, record: &Record, now: Timestamp) {
+    fn note_details(&mut self, record: &AuditRecord, now: Timestamp) {
         match &record.body {
             Body::WriteOutage(outage) => {
                 self.outages
@@ -219,7 +219,7 @@ impl RecordedOutage {
         let until = self.until?;
         let claimed = until.since(self.from);
 
-        // A record can be committed late, and leaves out the time without a leader.
+        // An audit record can be committed late, and leaves out the time without a leader.
         let is_trio_disturbed = real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) > self.from;
         let earliest = if is_trio_disturbed {
             Timestamp(0)
@@ -261,7 +261,7 @@ fn is_misled(real: Reality<'_>, from: Timestamp, until: Timestamp) -> bool {
 impl Claim {
     /// Returns the broker's newest fault at the time when Tanist found the failure.
     fn fault<'a>(&self, real: Reality<'a>) -> Option<&'a BrokerFault> {
-        // A fault that begins with the record of the finding has not caused it.
+        // A fault that begins with the audit record of the finding has not caused it.
         real.faults
             .recent(self.broker, self.opened_at, AFTEREFFECTS_MAX)
             .filter(|fault| fault.began_at < self.opened_at)
@@ -313,7 +313,7 @@ impl Claim {
             let from = refusal.from.max(start);
             let until = refusal.until.unwrap_or(end).min(end);
 
-            // Tanist can only report what had begun before its newest record.
+            // Tanist can only report what had begun before its newest audit record.
             let continues = counted_until == Some(from);
             if until <= from || refusal.is_throttled || (from > self.updated_at && !continues) {
                 continue;

@@ -12,7 +12,7 @@ use tanist_controller::Now;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_kafka_operations::ElectionKind;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::review::Review;
@@ -249,8 +249,8 @@ impl Demo {
         self.player.world_mut()?.take_answer(ticket)
     }
 
-    /// Returns the committed records after this one, oldest first.
-    pub fn records_after(&self, last: RecordIndex) -> impl Iterator<Item = &Record> {
+    /// Returns the committed audit records after this one, oldest first.
+    pub fn records_after(&self, last: RecordIndex) -> impl Iterator<Item = &AuditRecord> {
         let records = self.player.records();
         let first = records.partition_point(|(index, _)| *index <= last);
         records.iter().skip(first).map(|(_, record)| record)

@@ -106,7 +106,7 @@ pub enum InjectedBug {
     FakeSync,
     /// A Tanist leader continues to act after another node has replaced it.
     KeepsLeading,
-    /// One node skips some records.
+    /// One node skips some audit records.
     SkipsRecords,
     /// A recovered broker never gets its leadership back.
     NoFailback,

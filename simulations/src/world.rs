@@ -17,7 +17,7 @@ use tanist_controller::Now;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_kafka_operations::ReadSizes;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::settings::alert_level::AlertLevel;
@@ -175,7 +175,7 @@ pub struct Statistics {
 /// Something that has happened in the world, for the output of a scenario.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TimelineEvent {
-    RecordCommitted(RecordIndex, Box<Record>),
+    RecordCommitted(RecordIndex, Box<AuditRecord>),
     BecameLeader(NodeId, Term),
     ProcessExited(NodeId, String),
     ChangeRequestSent(NodeId, Box<Request>),

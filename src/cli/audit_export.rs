@@ -26,7 +26,7 @@ use tanist_model::audit::export::{
     ExportCheck, ExportHeader, from_line, gap_from_line, verify_export,
 };
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, NodeId, Term};
@@ -156,7 +156,7 @@ impl Export {
         copy_records(after_header, head, &store).await?;
 
         let last_wall_ms = match store.get(head.index).await? {
-            Some(link) => from_canonical_bytes::<Record>(&link.bytes)?.wall_ms,
+            Some(link) => from_canonical_bytes::<AuditRecord>(&link.bytes)?.wall_ms,
             None => 0,
         };
 
@@ -266,7 +266,7 @@ pub(super) async fn copy_records(
             break;
         }
 
-        let record: Record = from_canonical_bytes(&link.bytes).with_context(|| {
+        let record: AuditRecord = from_canonical_bytes(&link.bytes).with_context(|| {
             format!(
                 "cannot read record {}: use the version of Tanist that wrote it",
                 link.index

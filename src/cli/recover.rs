@@ -27,7 +27,7 @@ use tanist_consensus::{
     HardState, LogPosition, Members, RecoveredState, SnapshotData, TrioId, raft_id,
 };
 use tanist_controller::state::{State, UnappliedEntry};
-use tanist_model::audit::record::{Body, OLDEST_RECORD_VERSION, Record};
+use tanist_model::audit::record::{AuditRecord, Body, OLDEST_RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Person};
@@ -224,7 +224,7 @@ fn with_record(
     body: Body,
 ) -> anyhow::Result<RecoveredState> {
     let state = replay(&log)?;
-    let record = Record {
+    let record = AuditRecord {
         // The other two nodes may not read a newer format yet.
         version: state.record_version.max(OLDEST_RECORD_VERSION),
         at: state.last_record_at,

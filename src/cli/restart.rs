@@ -2,8 +2,8 @@
 //! controller.
 //!
 //! The command never leaves this process. Before it runs, the nodes have recorded that it will.
-//! After a lost response, the call compares their record with what it has really done, and corrects
-//! the record.
+//! After a lost response, the call compares their audit record with what it has really done, and
+//! corrects the record.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -185,7 +185,7 @@ impl Runner<'_> {
         }
     }
 
-    /// Returns the step that corrects the record of a command which does not run here.
+    /// Returns the step that corrects the audit record of a command which does not run here.
     fn unreported_result(&self, restart: &Restart) -> Option<RestartStep> {
         let recorded = restart.in_phase(|phase| matches!(phase, RestartPhase::CommandRuns { .. }));
         let process = recorded

@@ -215,7 +215,7 @@ enum CommandArguments {
         /// does not lead orders-7
         #[arg(required = true, value_name = "QUESTION")]
         question: Vec<String>,
-        /// Also show votes, steps, scores and records
+        /// Also show votes, steps, scores and audit records
         #[arg(long)]
         details: bool,
         #[command(flatten)]

@@ -36,7 +36,7 @@ const FAILURE: TextStyle = AnsiColor::Red.on_default().bold();
 const RESPONSE: TextStyle = AnsiColor::Cyan.on_default().bold();
 const RESULT: TextStyle = AnsiColor::Green.on_default().bold();
 
-/// How far the simulation runs before the nodes get its new records.
+/// How far the simulation runs before the nodes get its new audit records.
 const STEP: Duration = Duration::from_millis(100);
 
 /// Simulated time in which a small failover and its outage are recorded.

@@ -134,7 +134,7 @@ async fn large_record_is_decoded_on_another_thread() {
     let settings = (0..30_000)
         .map(|number| (format!("s{number:05}"), "\"v\"".repeat(20)))
         .collect();
-    let record = Record {
+    let record = AuditRecord {
         version: RECORD_VERSION,
         at: LogTime(7),
         wall_ms: 5,
@@ -148,7 +148,7 @@ async fn large_record_is_decoded_on_another_thread() {
 
     let bytes = to_canonical_bytes(&record).unwrap();
     let started_at = cpu_time();
-    from_canonical_bytes::<Record>(&bytes).unwrap();
+    from_canonical_bytes::<AuditRecord>(&bytes).unwrap();
     let decoding = cpu_time() - started_at;
     let entries = (1..).zip(to_entries(bytes).unwrap());
     let mut events: Vec<_> = entries

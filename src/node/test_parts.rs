@@ -13,7 +13,7 @@ use crate::adapters::consensus::{self, ConsensusOptions, StartedConsensus};
 use crate::adapters::peers::tls::certificate_name;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, TlsFiles};
 use tanist_consensus::{Admission, Members, PeerOptions, RecoveredState};
-use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
+use tanist_model::audit::record::{AuditRecord, Body, RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Digest, NodeId, Term};
@@ -27,12 +27,12 @@ pub(super) fn cluster() -> ClusterId {
     ClusterId("cluster-1".to_owned())
 }
 
-pub(super) fn record(wall_ms: u64, body: Body) -> Record {
+pub(super) fn record(wall_ms: u64, body: Body) -> AuditRecord {
     let at = LogTime(wall_ms);
     let written_by = NodeId(1);
     let term = Term(1);
     let policy = Digest([3; 32]);
-    Record {
+    AuditRecord {
         version: RECORD_VERSION,
         at,
         wall_ms,
@@ -46,7 +46,7 @@ pub(super) fn record(wall_ms: u64, body: Body) -> Record {
 }
 
 /// Returns the records as a history that begins with the first one.
-pub(super) fn chained(records: &[Record]) -> Vec<NewRecord> {
+pub(super) fn chained(records: &[AuditRecord]) -> Vec<NewRecord> {
     let mut head = ChainHead::GENESIS;
     let append = |record| {
         let bytes = to_canonical_bytes(record).unwrap();

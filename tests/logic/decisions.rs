@@ -336,8 +336,8 @@ fn failover_decision() -> (Snapshot, Policy, Decision) {
     (snapshot, policy, decision)
 }
 
-/// A longer record would need several Raft entries, and Tanist can act only after the nodes have
-/// stored all of it.
+/// A longer audit record would need several Raft entries, and Tanist can act only after the nodes
+/// have stored all of it.
 #[test]
 fn decision_about_500_partitions_fits_one_raft_entry() {
     let led = PLAIN.replace("p0..p5", "p0..p499");

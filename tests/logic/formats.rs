@@ -15,7 +15,7 @@ use tanist_controller::event::PeerReport;
 use tanist_controller::state::State;
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::{
-    Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, frozen_schema,
+    AuditRecord, Body, OLDEST_RECORD_VERSION, RECORD_VERSION, frozen_schema,
 };
 use tanist_model::basics::chain::sha256;
 use tanist_model::basics::input::{Reason, TopicName};
@@ -140,7 +140,7 @@ fn with_a_line_for_each_type(schema: &Value) -> String {
 
 #[test]
 fn records_change_only_with_a_new_version() {
-    let today = written::<Record>();
+    let today = written::<AuditRecord>();
     let newest = frozen("records", RECORD_VERSION, &today);
     let added = lost(&today, &newest);
     assert!(added.is_empty(), "{ADVICE}: {added:#?}");
@@ -151,7 +151,10 @@ fn records_change_only_with_a_new_version() {
 fn records_of_all_versions_stay_readable() {
     assert_eq!(OLDEST_RECORD_VERSION, 12, "the format of Tanist 0.1.0");
     for version in OLDEST_RECORD_VERSION..=RECORD_VERSION {
-        let removed = lost(&frozen_schema(version).expect(ADVICE), &written::<Record>());
+        let removed = lost(
+            &frozen_schema(version).expect(ADVICE),
+            &written::<AuditRecord>(),
+        );
         assert!(removed.is_empty(), "{ADVICE}: {removed:#?}");
     }
 }
@@ -175,8 +178,8 @@ fn fields_that_can_be_left_out_have_a_default() {
     }
 
     compare(
-        &accepted::<(Record, StateAndMessages)>(),
-        &written::<(Record, StateAndMessages)>(),
+        &accepted::<(AuditRecord, StateAndMessages)>(),
+        &written::<(AuditRecord, StateAndMessages)>(),
     );
 }
 
@@ -212,8 +215,8 @@ fn chunks_of_a_large_record_keep_their_bytes() {
     assert_eq!(to_entries(record).unwrap()[1], last);
 }
 
-fn samples() -> Vec<Record> {
-    let mut samples: Vec<Record> = recorded().iter().flat_map(|file| records(file)).collect();
+fn samples() -> Vec<AuditRecord> {
+    let mut samples: Vec<AuditRecord> = recorded().iter().flat_map(|file| records(file)).collect();
     samples.extend(fixture::history().into_iter().map(|(_, record)| record));
     samples
 }
@@ -229,10 +232,10 @@ fn real_records_fit_the_frozen_schema_unchanged() {
 
 #[test]
 fn older_format_gets_no_newer_field() {
-    let mut older = written::<Record>();
+    let mut older = written::<AuditRecord>();
     older["properties"].as_object_mut().unwrap().remove("login");
-    assert!(lost(&older, &written::<Record>()).is_empty());
-    assert!(!lost(&written::<Record>(), &older).is_empty());
+    assert!(lost(&older, &written::<AuditRecord>()).is_empty());
+    assert!(!lost(&written::<AuditRecord>(), &older).is_empty());
 
     let record = samples()
         .into_iter()
@@ -240,7 +243,7 @@ fn older_format_gets_no_newer_field() {
         .unwrap();
     assert_eq!(
         record.limited_to(&older),
-        Some(Record {
+        Some(AuditRecord {
             login: None,
             ..record
         })
@@ -249,7 +252,7 @@ fn older_format_gets_no_newer_field() {
 
 #[test]
 fn older_format_gets_no_newer_variant() {
-    let renamed = written::<Record>()
+    let renamed = written::<AuditRecord>()
         .to_string()
         .replace("\"incident_opened\"", "\"other\"");
     let older = serde_json::from_str(&renamed).unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::recorded::{from_export, recorded, records};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::incident::{IncidentReport, IncidentSummary, PresentLeaders, summarize};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
@@ -20,7 +20,8 @@ fn answers_about_real_brokers_have_the_facts_of_the_summary() {
     let mut with_other_brokers = 0;
     let mut with_recovery = 0;
     for file in recorded() {
-        let all: Vec<(RecordIndex, Record)> = (1..).map(RecordIndex).zip(records(&file)).collect();
+        let all: Vec<(RecordIndex, AuditRecord)> =
+            (1..).map(RecordIndex).zip(records(&file)).collect();
         let indexed: Vec<_> = all.iter().map(|(index, record)| (*index, record)).collect();
 
         let json = from_export(&["report", "--since", "2020-01-01", "-o", "json"], &file);
@@ -83,7 +84,7 @@ fn outputs_about_played_faults_have_the_facts_of_the_summary() {
         }
 
         let records = demo.records_after(RecordIndex(0)).cloned();
-        let all: Vec<(RecordIndex, Record)> = (1..).map(RecordIndex).zip(records).collect();
+        let all: Vec<(RecordIndex, AuditRecord)> = (1..).map(RecordIndex).zip(records).collect();
         let indexed: Vec<_> = all.iter().map(|(index, record)| (*index, record)).collect();
         let ids: BTreeSet<_> = all.iter().filter_map(|(_, one)| one.incident).collect();
         let summaries = Vec::from_iter(ids.into_iter().filter_map(|id| {
@@ -107,7 +108,7 @@ fn outputs_about_played_faults_have_the_facts_of_the_summary() {
 }
 
 /// Checks the newest alert of an incident. Brokers that fail together share that of the first one.
-fn check_alert(all: &[(RecordIndex, Record)], summary: &IncidentSummary<'_>) {
+fn check_alert(all: &[(RecordIndex, AuditRecord)], summary: &IncidentSummary<'_>) {
     let report = &summary.report;
     let alerts = all.iter().filter_map(|(_, record)| match &record.body {
         Body::Alert { alert } if alert.incident.is_some_and(|id| id <= report.id) => Some(alert),
@@ -181,7 +182,7 @@ fn assert_told(text: &str, facts: Vec<String>) {
     }
 }
 
-fn why(id: IncidentId, all: &[(RecordIndex, Record)]) -> String {
+fn why(id: IncidentId, all: &[(RecordIndex, AuditRecord)]) -> String {
     let question = id.to_string().parse().unwrap();
     let answer = render::why(
         &question,
@@ -194,7 +195,7 @@ fn why(id: IncidentId, all: &[(RecordIndex, Record)]) -> String {
 }
 
 /// Returns the beginning of the page as Markdown. The tables after it repeat the records.
-fn page(id: IncidentId, all: &[(RecordIndex, Record)]) -> String {
+fn page(id: IncidentId, all: &[(RecordIndex, AuditRecord)]) -> String {
     let entries = all.iter().map(|(index, record)| AuditEntry {
         topics: BTreeMap::new(),
         index: *index,

@@ -11,7 +11,7 @@ use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::incident::IncidentsView;
 use tanist_model::audit::export::{from_line, read_lines, verify_export};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -27,7 +27,7 @@ pub(crate) fn recorded() -> Vec<PathBuf> {
     files
 }
 
-pub(crate) fn records(file: &Path) -> Vec<Record> {
+pub(crate) fn records(file: &Path) -> Vec<AuditRecord> {
     let lines: Vec<Vec<u8>> = read_lines(fs::read(file).unwrap().as_slice())
         .collect::<Result<_, _>>()
         .unwrap();

@@ -66,7 +66,7 @@ pub struct ControllerOptions {
 /// What every phase of a step can read, and the effects that it adds to.
 pub(super) struct StepContext<'a> {
     pub(super) now: Now,
-    /// Log time at `now`. On a node that does not lead, the time of the newest record.
+    /// Log time at `now`. On a node that does not lead, the time of the newest audit record.
     pub(super) log_time: LogTime,
     /// With the policy that applies now.
     pub(super) options: &'a ControllerOptions,

@@ -20,7 +20,7 @@ use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::audit::chunk::ChunkError;
-use tanist_model::audit::record::{Body, NodeVersion, Record};
+use tanist_model::audit::record::{AuditRecord, Body, NodeVersion};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{Digest, NodeId, RaftIndex, Term};
 use tanist_model::basics::time::Timestamp;
@@ -40,7 +40,7 @@ pub struct Controller {
     file_policy: Policy,
     pub(super) policy_digest: Digest,
     observations: Observations,
-    /// The replicated state. Only committed records change it.
+    /// The replicated state. Only committed audit records change it.
     state: State,
     role: NodeRole,
     /// What only the Raft leader needs. It is lost when this node stops leading.
@@ -48,9 +48,9 @@ pub struct Controller {
     /// Whether this node has led or followed a leader since it started. If not, all nodes may have
     /// been down.
     has_known_a_leader: bool,
-    /// The record that the next committed entry completes, if the driver has decoded it.
-    decoded: Option<Box<Record>>,
-    /// When this node received the last record.
+    /// The audit record that the next committed entry completes, if the driver has decoded it.
+    decoded: Option<Box<AuditRecord>>,
+    /// When this node received the last audit record.
     last_record_seen_at: Timestamp,
     /// When this node last stopped leading, or following a leader.
     leader_lost_at: Timestamp,
@@ -100,7 +100,7 @@ impl Controller {
         self
     }
 
-    /// Returns whether this node has refused requests that no committed record contains yet.
+    /// Returns whether this node has refused requests that no committed audit record contains yet.
     pub fn has_unrecorded_refusals(&self) -> bool {
         self.observations.node_records.has_refusals()
     }
@@ -117,8 +117,8 @@ impl Controller {
 
     /// Takes one event and returns what the driver has to do.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        // Observe: committed records change the replicated state, other events the observations or
-        // the leader.
+        // Observe: committed audit records change the replicated state, other events the
+        // observations or the leader.
         let is_tick = matches!(event, Event::Tick);
         let change = self.observe(now, event);
 
@@ -136,10 +136,10 @@ impl Controller {
             leader.execute(&mut context);
             leader.answer_operators(&mut context);
 
-            // Decide, but never while records are being committed. The state does not show them
-            // yet, so the leader could open an incident twice, or make a second plan for the same
-            // failure (invariant 9). Little time is lost, because the commit of the last record
-            // starts the next decision.
+            // Decide, but never while audit records are being committed. The state does not show
+            // them yet, so the leader could open an incident twice, or make a second plan for the
+            // same failure (invariant 9). Little time is lost, because the commit of the last
+            // record starts the next decision.
             if change >= Changed::Decision && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
                 leader.decide(&mut context, &snapshot);
@@ -189,7 +189,7 @@ impl Controller {
         &self.state
     }
 
-    /// Returns the last record that each node has stored. Silent nodes are left out.
+    /// Returns the last audit record that each node has stored. Silent nodes are left out.
     pub fn stored_heads(&self, now: Timestamp) -> BTreeMap<NodeId, ChainHead> {
         self.observations.stored_heads(now)
     }
@@ -199,13 +199,13 @@ impl Controller {
         &mut self.state
     }
 
-    /// Returns a function that decodes a large record, if this committed entry completes one.
+    /// Returns a function that decodes a large audit record, if this committed entry completes one.
     ///
     /// The driver runs it on another thread, and passes [`Event::Decoded`] before the entry.
     pub fn large_record(
         &self,
         entry: &[u8],
-    ) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
+    ) -> Option<impl FnOnce() -> Option<AuditRecord> + Send + use<>> {
         let is_decoded = self
             .leader
             .as_ref()
@@ -227,7 +227,7 @@ impl Controller {
             self.role = NodeRole::Leaderless(term);
         }
 
-        // The skipped records may have ended a request and opened an equal one.
+        // The skipped audit records may have ended a request and opened an equal one.
         self.observations.node_records.drop_all_responses();
         // They may also contain reviews.
         self.observations.unreviewed.plans.clear();
@@ -468,16 +468,16 @@ impl Controller {
 
         match applied {
             Ok(Some((committed, impossible))) => {
-                // All nodes apply the record in the same way. If they stopped, they would stop at it
-                // after each restart too, and no broker would get a failover.
+                // All nodes apply the audit record in the same way. If they stopped, they would
+                // stop at it after each restart too, and no broker would get a failover.
                 if let Some(impossible) = impossible {
                     self.effects.push(Effect::ReportBug(impossible.to_string()));
                 }
                 self.record_committed(now, committed)
             }
             Ok(None) => Changed::Nothing,
-            // A repeated chunk, or the rest of a record whose leader was replaced. No node gets a
-            // record from it.
+            // A repeated chunk, or the rest of an audit record whose leader was replaced. No node
+            // gets a record from it.
             Err(
                 error @ UnappliedEntry::UnexpectedChunk(
                     _,
@@ -489,9 +489,9 @@ impl Controller {
                 )));
                 Changed::Nothing
             }
-            // Nodes of another release may apply this record. If this node skipped it, its state
-            // would differ from theirs, and as the leader it could decide differently (invariant
-            // 1). So it stops.
+            // Nodes of another release may apply this audit record. If this node skipped it, its
+            // state would differ from theirs, and as the leader it could decide differently
+            // (invariant 1). So it stops.
             Err(error) => {
                 self.effects.push(Effect::Stop(error.to_string()));
                 Changed::Nothing
@@ -499,7 +499,7 @@ impl Controller {
         }
     }
 
-    /// Stores a record that was just applied to the state, and passes it to the leader.
+    /// Stores an audit record that was just applied to the state, and passes it to the leader.
     fn record_committed(&mut self, now: Now, committed: CommittedRecord) -> Changed {
         let head = committed.head;
         let record = committed.record.clone();
@@ -532,9 +532,9 @@ impl Controller {
 
     /// Logs an alert on every node, because the node that wrote it may be down.
     ///
-    /// Before a node knows the leader, it only replays records from its own disk, which it has
-    /// logged before.
-    fn log_alert(&mut self, record: &Record) {
+    /// Before a node knows the leader, it only replays audit records from its own disk, which it
+    /// has logged before.
+    fn log_alert(&mut self, record: &AuditRecord) {
         if matches!(self.role, NodeRole::Leaderless(_)) {
             return;
         }
@@ -578,8 +578,8 @@ impl Controller {
         Changed::RunningPlan
     }
 
-    /// Drops the leader's part, and tells waiting operators that their records may or may not be
-    /// committed.
+    /// Drops the leader's part, and tells waiting operators that their audit records may or may not
+    /// be committed.
     ///
     /// A running plan is dropped too, even between two steps, because its intent allows requests
     /// only in its own Raft term (invariant 2). Kafka may then have carried out only a part of the
@@ -609,7 +609,7 @@ impl Controller {
         let own_alerts = self.notifications.sent_without_leader();
         let (mut context, leader) = self.parts(now);
         if leader.is_none() {
-            // Without records, the time of the log stands still on a node that does not lead.
+            // Without audit records, the time of the log stands still on a node that does not lead.
             context.log_time = context.log_time.plus(since_record);
         }
 

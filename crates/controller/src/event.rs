@@ -12,7 +12,7 @@ use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
 use tanist_kafka_operations::{Applied, ApplyError};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::gap::AuditGap;
-use tanist_model::audit::record::{ChangesDenied, NodeVersion, Record};
+use tanist_model::audit::record::{AuditRecord, ChangesDenied, NodeVersion};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term, TopicId};
 use tanist_model::basics::time::OptionalMillis;
@@ -48,11 +48,11 @@ pub enum Event {
     Reported { from: NodeId, report: PeerReport },
     /// This node's role in the trio has changed.
     Role(NodeRole),
-    /// The record that the next committed entry completes. See
+    /// The audit record that the next committed entry completes. See
     /// [`Controller::large_record`](super::Controller).
-    Decoded(Box<Record>),
-    /// An entry of the Raft log is committed: a record, or a part of a large one. Entries arrive in
-    /// order, each of them once.
+    Decoded(Box<AuditRecord>),
+    /// An entry of the Raft log is committed: an audit record, or a part of a large one. Entries
+    /// arrive in order, each of them once.
     Committed { index: RaftIndex, entry: Vec<u8> },
     /// Raft has dropped this node's last proposal.
     ProposalDropped,
@@ -156,13 +156,13 @@ pub struct PeerReport {
     /// What the leader should record about it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrecorded: Option<Box<Unrecorded>>,
-    /// Its newest record. A comparison shows whether records were removed.
+    /// Its newest audit record. A comparison shows whether records were removed.
     pub head: ChainHead,
     /// The digest of its own policy. Only the leader's policy applies.
     pub policy: Digest,
-    /// Whether its audit log is being rebuilt, and no record says so yet.
+    /// Whether its audit log is being rebuilt, and no audit record says so yet.
     pub history_rebuilt: bool,
-    /// Whether it leads the trio and can commit records. Only alerts depend on this.
+    /// Whether it leads the trio and can commit audit records. Only alerts depend on this.
     #[serde(default)]
     pub leads: bool,
     #[serde(default)]
@@ -184,11 +184,11 @@ pub struct Unrecorded {
 /// The condition of a node's audit log. No decision about Kafka depends on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditReport {
-    /// The last record that the node has stored. `None` until its audit log is open.
+    /// The last audit record that the node has stored. `None` until its audit log is open.
     pub stored: Option<ChainHead>,
-    /// Whether committed records wait for the disk or for records from another node.
+    /// Whether committed audit records wait for the disk or for records from another node.
     pub is_behind: bool,
-    /// The records that the node lacks, or that have expired by its own settings and clock.
+    /// The audit records that the node lacks, or that have expired by its own settings and clock.
     pub proposed_gap: Option<AuditGap>,
     /// What is wrong with its own copy or that of another node, as full sentences.
     pub problems: Vec<String>,
@@ -332,7 +332,7 @@ pub enum Effect {
     Stop(String),
 }
 
-/// A committed record with its place in the audit log.
+/// A committed audit record with its place in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedRecord {
     /// The Raft index of the entry that completed it.
@@ -341,7 +341,7 @@ pub struct CommittedRecord {
     pub head: ChainHead,
     /// Its canonical bytes.
     pub bytes: Vec<u8>,
-    pub record: Record,
+    pub record: AuditRecord,
 }
 
 impl Effect {

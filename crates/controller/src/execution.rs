@@ -119,7 +119,7 @@ enum ExecutionPhase {
     /// The first partition of a failback has moved at this time. `failover/canary.rs` judges its
     /// new leader.
     AwaitingCanary(Timestamp),
-    /// The record that extends the intent is being committed.
+    /// The audit record that extends the intent is being committed.
     AwaitingExtension,
     Extended,
     /// All steps are verified, and the new leaders are asked what they have deleted.
@@ -190,8 +190,8 @@ impl PlanExecution {
         execution
     }
 
-    /// Continues as far as the present facts allow. Returns the record that the plan needs before
-    /// it can continue.
+    /// Continues as far as the present facts allow. Returns the audit record that the plan needs
+    /// before it can continue.
     pub(super) fn advance(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
         let now = context.now.at;
         match self.phase {
@@ -248,8 +248,8 @@ impl PlanExecution {
             .all(|(_, kind)| kind.is_failure())
     }
 
-    /// Lets the next steps be sent, because the record that extends the intent is committed. The
-    /// commit took `commit_time`.
+    /// Lets the next steps be sent, because the audit record that extends the intent is committed.
+    /// The commit took `commit_time`.
     pub(super) fn extended(
         &mut self,
         now: Timestamp,
@@ -759,8 +759,8 @@ impl PlanExecution {
             .any(|moved| !metadata.is_active(moved.new_leader))
     }
 
-    /// Asks for the record that lets the next steps be sent. Its commit proves that this node still
-    /// leads.
+    /// Asks for the audit record that lets the next steps be sent. Its commit proves that this node
+    /// still leads.
     ///
     /// A leader that is cut off from the other nodes does not notice at once that they have elected
     /// another one, and Kafka would carry out the requests of both. Such a leader cannot commit
@@ -961,9 +961,9 @@ impl PlanExecution {
     }
 }
 
-/// Returns until when a record that is committed now lets steps be sent.
+/// Returns until when an audit record that is committed now lets steps be sent.
 ///
-/// The time counts from the proposal. A follower restarts its election timer when the record
+/// The time counts from the proposal. A follower restarts its election timer when the audit record
 /// arrives, and the leader may learn of the commit much later (decision 2).
 fn time_limit(now: Timestamp, valid_for: Duration, commit_time: Duration) -> Timestamp {
     now.plus(valid_for.saturating_sub(commit_time))

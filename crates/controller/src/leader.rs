@@ -36,7 +36,7 @@ use tanist_model::answer::incident::Takeovers;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::audit::cost::time_until_shown;
-use tanist_model::audit::record::{Body, Record, Withdrawal};
+use tanist_model::audit::record::{AuditRecord, Body, Withdrawal};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Term};
 use tanist_model::basics::time::{LogTime, Timestamp};
@@ -58,7 +58,7 @@ const PLANNING_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// How long the leader does not decide while another node takes over. An election takes no longer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long another node may still report what a record already says.
+/// How long another node may still report what an audit record already says.
 const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
 
 /// The volatile state of the Raft leader.
@@ -100,7 +100,7 @@ struct WaitingRequest {
 /// How much waits at a leader. The simulator checks that nothing grows without limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// Records that wait for the next batch.
+    /// Audit records that wait for the next batch.
     pub records: usize,
     /// Operators who wait for an answer.
     pub operators: usize,
@@ -111,7 +111,7 @@ pub struct Backlog {
 impl Leader {
     /// Starts to lead. If all nodes were down, approvals are no longer valid.
     ///
-    /// `unrecorded` is how long the last leader went on after its last record.
+    /// `unrecorded` is how long the last leader went on after its last audit record.
     pub(super) fn new(
         context: &mut StepContext<'_>,
         term: Term,
@@ -209,7 +209,7 @@ impl Leader {
         }
     }
 
-    /// Forgets a dropped batch. The next decision writes its records again if they are still
+    /// Forgets a dropped batch. The next decision writes its audit records again if they are still
     /// needed.
     ///
     /// It waits for the next tick, because Raft refuses all proposals while leadership is
@@ -220,12 +220,12 @@ impl Leader {
         Changed::Nothing
     }
 
-    /// Takes over a committed record, if this leader wrote it.
+    /// Takes over a committed audit record, if this leader wrote it.
     pub(super) fn record_committed(
         &mut self,
         context: &mut StepContext<'_>,
         head: ChainHead,
-        record: &Record,
+        record: &AuditRecord,
     ) -> Changed {
         // Only an intent of this term may start a plan (invariant 2). The leader of an earlier
         // term, even if it was this node, may have sent the steps of its intent already.
@@ -274,7 +274,7 @@ impl Leader {
 
     /// Records that a change has failed, if this outcome was its last attempt. The state counts the
     /// attempts, but readers of the audit log have only the records.
-    fn record_failed_change(&mut self, state: &State, outcome: &Record) {
+    fn record_failed_change(&mut self, state: &State, outcome: &AuditRecord) {
         if let Some(id) = outcome.incident.map(ChangeId)
             && let Some(change) = state.changes.get(&id)
             && matches!(change.status, ChangeStatus::Failed { .. })
@@ -288,7 +288,7 @@ impl Leader {
     fn decision_committed(
         &mut self,
         context: &mut StepContext<'_>,
-        record: &Record,
+        record: &AuditRecord,
         decision: &Decision,
     ) {
         let (Some(plan), Some(digest), Some(incident)) =
@@ -375,7 +375,7 @@ impl Leader {
         Changed::RunningPlan
     }
 
-    /// Writes the record that the running plan needs before it can continue or end.
+    /// Writes the audit record that the running plan needs before it can continue or end.
     fn write_for_plan(&mut self, context: &mut StepContext<'_>, body: Option<Body>) {
         let Some(execution) = &self.execution else {
             return;
@@ -571,7 +571,7 @@ impl Leader {
         Changed::RunningPlan
     }
 
-    /// Carries out operators' requests, except those that have to wait until all records are
+    /// Carries out operators' requests, except those that have to wait until all audit records are
     /// committed.
     pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
         for waiting in std::mem::take(&mut self.requests) {
@@ -727,7 +727,8 @@ impl Leader {
         }
     }
 
-    /// Records what the nodes ask for, unless a plan or another record would have to wait for it.
+    /// Records what the nodes ask for, unless a plan or another audit record would have to wait for
+    /// it.
     fn write_node_records(&mut self, context: &StepContext<'_>) {
         if !self.records.has_committed_all() || !context.state.intents.is_empty() {
             return;
@@ -822,7 +823,7 @@ impl Leader {
         }
 
         for (node, (_, report)) in &observations.reports {
-            // The node repeats its report until it has this record.
+            // The node repeats its report until it has this audit record.
             let is_recorded = state
                 .rebuilt_audit_logs
                 .get(node)

@@ -42,7 +42,7 @@ impl LeadershipTransfer {
     /// Records a transfer if this node is unfit to lead, another one is fitter, and no plan is
     /// running.
     ///
-    /// Returns whether it did. The transfer begins once the record is committed.
+    /// Returns whether it did. The transfer begins once the audit record is committed.
     pub(super) fn begin(
         &mut self,
         context: &mut StepContext<'_>,

@@ -13,7 +13,7 @@
 //! | `failover` | from a finding to a verdict, reviews by the language model, failback |
 //! | `execution`, `leadership_transfer` | the running plan and its verification; the change of the Raft leader |
 //! | `write_outages` | the account of each time in which partitions took no writes |
-//! | `records` | writes records in batches |
+//! | `records` | writes audit records in batches |
 //! | `context` | what every phase can use |
 //! | `broker_views` | each broker as the nodes see it |
 //! | `observations` | what this node knows without the log |

@@ -65,8 +65,8 @@ impl NodeRecords {
         self.drop_recorded_responses(state);
     }
 
-    /// Drops the responses to requests that are no longer open. Call it after each record: the next
-    /// failover can have an equal request, which an old response must not end.
+    /// Drops the responses to requests that are no longer open. Call it after each audit record:
+    /// the next failover can have an equal request, which an old response must not end.
     pub(super) fn drop_recorded_responses(&mut self, state: &State) {
         // The state lists a request only after the outcome of its plan.
         if !state.intents.is_empty() {
@@ -100,7 +100,7 @@ impl NodeRecords {
     }
 }
 
-/// Returns the records that a node asks for, without those that are committed already.
+/// Returns the audit records that a node asks for, without those that are committed already.
 pub(super) fn missing_records(node: NodeId, reported: &Unrecorded, state: &State) -> Vec<Body> {
     let mut records = Vec::new();
     if let Some(version) = &reported.version

@@ -66,12 +66,12 @@ pub(super) struct Observations {
     pub(super) duplicates: BTreeMap<NodeId, Timestamp>,
     /// When and why other nodes have stopped with a faulty Raft log.
     pub(super) faults: BTreeMap<NodeId, (Timestamp, String)>,
-    /// Whether this node's audit log was damaged, and no record says so yet.
+    /// Whether this node's audit log was damaged, and no audit record says so yet.
     pub(super) history_rebuilt: bool,
-    /// Whether this node led the trio and could commit records at its last tick.
+    /// Whether this node led the trio and could commit audit records at its last tick.
     pub(super) leads: bool,
-    /// How old the last record was when it arrived. After a restart, that can be hours. `None`
-    /// before the first one.
+    /// How old the last audit record was when it arrived. After a restart, that can be hours.
+    /// `None` before the first one.
     pub(super) last_record_delay: Option<Duration>,
     pub(super) audit: Box<AuditReport>,
     pub(super) authentication_problems: AuthenticationProblems,
@@ -160,8 +160,8 @@ impl Observations {
 
     /// Returns whether any node has got Kafka's response to this request.
     ///
-    /// Only reports with this node's last record, `head`, count. A node that lacks records may mean
-    /// an equal request of an earlier failover.
+    /// Only reports with this node's last audit record, `head`, count. A node that lacks records
+    /// may mean an equal request of an earlier failover.
     pub(super) fn has_response(&self, request: &OpenRequest, head: ChainHead) -> bool {
         if self.node_records.late_responses().contains(request) {
             return true;
@@ -179,7 +179,7 @@ impl Observations {
         (now.since(*at) < AUDIT_REPORT_AGE_MAX).then_some(&*report.audit)
     }
 
-    /// Returns the last stored record of each node that reports one.
+    /// Returns the last stored audit record of each node that reports one.
     pub(super) fn stored_heads(&self, now: Timestamp) -> BTreeMap<NodeId, ChainHead> {
         self.voters
             .iter()
@@ -187,7 +187,8 @@ impl Observations {
             .collect()
     }
 
-    /// Returns the records that every node proposes as a gap, unless `recorded` has them already.
+    /// Returns the audit records that every node proposes as a gap, unless `recorded` has them
+    /// already.
     ///
     /// A majority is not enough: a silent node may have the only copy. And a wrong clock or setting
     /// on one node must not delete records.
@@ -203,7 +204,7 @@ impl Observations {
             }
         }
 
-        // The nodes repeat their proposals until they have applied the record.
+        // The nodes repeat their proposals until they have applied the audit record.
         let is_outdated = recorded.iter().any(|old| {
             old.covers(&gap)
                 || (gap.overlaps(old) && !gap.covers(old))

@@ -36,7 +36,7 @@ pub enum RequestSender {
     OutdatedChange(ChangeId),
 }
 
-/// Returns a request that Tanist itself sends. `head` is the newest record.
+/// Returns a request that Tanist itself sends. `head` is the newest audit record.
 pub(super) fn own_request(request: ChangeRequest, head: RecordIndex) -> OperatorRequest {
     OperatorRequest {
         id: RequestId(head.0),

@@ -1,4 +1,4 @@
-//! Writes the leader's records in batches, and answers the operators who wait for one.
+//! Writes the leader's audit records in batches, and answers the operators who wait for one.
 //!
 //! Only one batch is committed at a time. The leader therefore knows the index of each record when
 //! it proposes it, and can use the index of an incident's first record as the incident ID (decision
@@ -16,7 +16,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::{
-    Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal,
+    AuditRecord, Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Withdrawal,
 };
 use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::basics::exact::Minus;
@@ -32,7 +32,7 @@ use tanist_model::operator::access::Login;
 /// that lacks the first, and could start a second plan (invariant 9).
 const BATCH_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The records that the leader writes, from the queue to the commit.
+/// The audit records that the leader writes, from the queue to the commit.
 #[derive(Debug)]
 pub(super) struct RecordWriter {
     pub(super) term: Term,
@@ -84,7 +84,7 @@ struct WaitingOperator {
     sender: RequestSender,
     /// The last record of the request and its index, once it is proposed. The index alone is not
     /// enough: a part of a dropped batch can still be committed in its place.
-    last_record: Option<(RecordIndex, Record)>,
+    last_record: Option<(RecordIndex, AuditRecord)>,
     answer: OperatorResponse,
 }
 
@@ -96,7 +96,7 @@ struct WaitingOperator {
 #[derive(Debug)]
 struct PredecodedIntent {
     bytes: Vec<u8>,
-    record: Option<Record>,
+    record: Option<AuditRecord>,
 }
 
 impl RecordWriter {
@@ -111,8 +111,8 @@ impl RecordWriter {
         }
     }
 
-    /// Returns the log time: the time of the newest record before this leader, plus the time since
-    /// it began to lead.
+    /// Returns the log time: the time of the newest audit record before this leader, plus the time
+    /// since it began to lead.
     ///
     /// The time between that record and the election is left out, so a cool-down or a request for
     /// approval can last longer than its setting says. In return, no expiry depends on a wall
@@ -297,7 +297,7 @@ impl RecordWriter {
                 continue;
             }
 
-            let record = Record {
+            let record = AuditRecord {
                 version,
                 at: context.log_time,
                 wall_ms: context.now.wall_ms,
@@ -323,7 +323,7 @@ impl RecordWriter {
                 Err(error) => {
                     opened.take_if(|id| id.0 == index);
                     context.effects.push(Effect::Warn(format!(
-                        "a {kind} record cannot be written and is left out: {error}"
+                        "a {kind} audit record cannot be written and is left out: {error}"
                     )));
                     self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 }
@@ -341,7 +341,7 @@ impl RecordWriter {
 
     /// Returns the record as all members can read it, and its Raft entries. Keeps the bytes of an
     /// intent.
-    fn encode(&mut self, record: Record) -> Result<(Record, Vec<Vec<u8>>), String> {
+    fn encode(&mut self, record: AuditRecord) -> Result<(AuditRecord, Vec<Vec<u8>>), String> {
         let record = record
             .without_newer_fields()
             .map_err(|error| error.to_string())?;
@@ -362,7 +362,7 @@ impl RecordWriter {
         &mut self,
         sender: Option<RequestSender>,
         index: RecordIndex,
-        record: &Record,
+        record: &AuditRecord,
     ) {
         for operator in &mut self.waiting_operators {
             if sender == Some(operator.sender) {
@@ -385,7 +385,7 @@ impl RecordWriter {
         &mut self,
         context: &mut StepContext<'_>,
         index: RecordIndex,
-        record: &Record,
+        record: &AuditRecord,
     ) {
         let (done, replaced): (Vec<_>, Vec<_>) = self
             .waiting_operators
@@ -471,15 +471,15 @@ impl RecordWriter {
     }
 
     /// Returns the intent that was decoded from exactly these bytes.
-    pub(super) fn take_decoded_intent(&mut self, committed: &[u8]) -> Option<Record> {
+    pub(super) fn take_decoded_intent(&mut self, committed: &[u8]) -> Option<AuditRecord> {
         self.intent
             .take_if(|intent| intent.bytes == committed)?
             .record
     }
 }
 
-/// Returns the version of the records that the leader writes: the newest one that all nodes can
-/// read.
+/// Returns the version of the audit records that the leader writes: the newest one that all nodes
+/// can read.
 ///
 /// `committed` is the newest version in the log. All nodes could read it, even if one of them is
 /// down now.
@@ -554,7 +554,7 @@ mod tests {
 
     #[test]
     fn decoded_intent_is_reused_if_the_bytes_are_equal() {
-        let record = Record {
+        let record = AuditRecord {
             version: RECORD_VERSION,
             at: LogTime(7),
             wall_ms: 5,

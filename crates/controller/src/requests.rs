@@ -1,4 +1,4 @@
-//! Answers people and programs, and turns what they request into records.
+//! Answers people and programs, and turns what they request into audit records.
 
 pub(super) mod changes;
 pub(super) mod dry_run;

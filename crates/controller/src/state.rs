@@ -1,4 +1,5 @@
-//! The replicated state. Every node derives it from the committed records, and gets the same state.
+//! The replicated state. Every node derives it from the committed audit records, and gets the same
+//! state.
 //!
 //! It uses neither a clock nor settings: everything that a rule needs, such as an expiry, is in the
 //! record.
@@ -31,7 +32,7 @@ use tanist_model::settings::node::NodeSettings;
 use tanist_observe::partition_health::lost_replicas_by_broker;
 
 use tanist_model::audit::record::{
-    Body, NodeVersion, OLDEST_RECORD_VERSION, PauseFile, RECORD_VERSION, Record, Resolution,
+    AuditRecord, Body, NodeVersion, OLDEST_RECORD_VERSION, PauseFile, RECORD_VERSION, Resolution,
     Withdrawal,
 };
 use tanist_model::audit::write_outage::WriteOutage;
@@ -68,19 +69,19 @@ const REQUESTS_MAX: usize = 1024;
 /// How many withdrawn plans are remembered, to tell an operator who approves one what replaced it.
 const WITHDRAWN_PLANS_MAX: usize = 16;
 
-/// The state after all committed records.
+/// The state after all committed audit records.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct State {
-    /// The index and hash of the newest record.
+    /// The index and hash of the newest audit record.
     pub head: ChainHead,
     /// The newest applied entry of the Raft log.
     pub applied: RaftIndex,
-    /// The log time of the newest record.
+    /// The log time of the newest audit record.
     pub last_record_at: LogTime,
     /// When the present leader recorded its election.
     #[serde(default)]
     pub leader_elected_at: LogTime,
-    /// The newest version of a record so far.
+    /// The newest version of an audit record so far.
     pub record_version: u16,
     /// The Kafka cluster that the trio watches.
     pub cluster_id: Option<ClusterId>,
@@ -92,7 +93,7 @@ pub struct State {
     pub settings: ChangedSettings,
     /// The pause that an operator requested.
     pub operator_pause: Option<OperatorPause>,
-    /// Brokers in maintenance, also those whose maintenance has ended since the last record.
+    /// Brokers in maintenance, also those whose maintenance has ended since the last audit record.
     pub maintenance: Maintenances,
     /// The demoted brokers, until they are promoted.
     pub demotions: Demotions,
@@ -129,7 +130,7 @@ pub struct State {
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
     /// What Tanist remembers about brokers that have failed.
     pub brokers: BTreeMap<BrokerId, BrokerStatus>,
-    /// The last record of each outage that goes on, with its incident and its time.
+    /// The last audit record of each outage that goes on, with its incident and its time.
     pub write_outages: Vec<(Option<IncidentId>, LogTime, WriteOutage)>,
     /// The active alerts by their keys.
     pub alerts: BTreeMap<String, Notification>,
@@ -144,7 +145,7 @@ pub struct State {
     /// The ranges of records that the audit log does not store, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub audit_gaps: Vec<AuditGap>,
-    /// The newest loss of records, and when it was recorded.
+    /// The newest loss of audit records, and when it was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit_loss: Option<(LogTime, AuditGap)>,
     /// The requested changes. Only the newest that have ended are kept.
@@ -153,7 +154,7 @@ pub struct State {
     pub suggested_at: VecDeque<LogTime>,
     /// The latest operator requests, oldest first.
     pub recent_requests: VecDeque<(Person, RequestId)>,
-    /// The entries of a record that is not complete yet.
+    /// The entries of an audit record that is not complete yet.
     #[serde(skip)]
     partial_record: Assembler,
 }
@@ -162,7 +163,7 @@ pub struct State {
 #[derive(Serialize, Deserialize)]
 struct StateSnapshot {
     state: State,
-    /// The entries of a record that is not complete yet, in hex.
+    /// The entries of an audit record that is not complete yet, in hex.
     partial_record: Vec<String>,
 }
 
@@ -175,7 +176,7 @@ struct StateSnapshot {
 pub struct SnapshotError(String);
 
 impl State {
-    /// Applies a committed entry. Returns the record that it completes.
+    /// Applies a committed entry. Returns the audit record that it completes.
     ///
     /// A node that cannot read a record must stop, because the other nodes may have applied it.
     pub fn apply(
@@ -193,7 +194,7 @@ impl State {
         &mut self,
         index: RaftIndex,
         entry: &[u8],
-        decoded: impl FnOnce(&[u8]) -> Option<Record>,
+        decoded: impl FnOnce(&[u8]) -> Option<AuditRecord>,
     ) -> Result<Option<(CommittedRecord, Option<ImpossibleTransition>)>, UnappliedEntry> {
         self.applied = index;
         if entry.is_empty() {
@@ -210,7 +211,7 @@ impl State {
 
         let record = match decoded(&bytes) {
             Some(record) => Ok(record),
-            None => from_canonical_bytes::<Record>(&bytes),
+            None => from_canonical_bytes::<AuditRecord>(&bytes),
         };
         let version = match &record {
             Ok(record) => record.version,
@@ -246,14 +247,14 @@ impl State {
         Ok(Some((committed, impossible)))
     }
 
-    /// Returns a function that decodes the record which this entry completes, if the record has
-    /// several chunks.
+    /// Returns a function that decodes the audit record which this entry completes, if the record
+    /// has several chunks.
     ///
     /// A plan for 30,000 partitions has about 3 MB, which takes too long for the event loop.
     pub(super) fn large_record(
         &self,
         entry: &[u8],
-    ) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
+    ) -> Option<impl FnOnce() -> Option<AuditRecord> + Send + use<>> {
         if !Assembler::is_last_chunk(entry) {
             return None;
         }
@@ -281,14 +282,14 @@ impl State {
     /// Decodes a state from the bytes of [`State::encode_snapshot`].
     ///
     /// During an upgrade, a newer version of Tanist may have written it. Unknown fields do no harm,
-    /// because only records of a newer version change them.
+    /// because only audit records of a newer version change them.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let snapshot: StateSnapshot =
             serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
         let mut state = snapshot.state;
         if state.record_version > RECORD_VERSION {
             return Err(SnapshotError(format!(
-                "it contains records of version {}",
+                "it contains audit records of version {}",
                 state.record_version
             )));
         }
@@ -386,7 +387,7 @@ impl State {
             .any(|(person, id)| person == by && *id == request)
     }
 
-    fn apply_record(&mut self, record: &Record) {
+    fn apply_record(&mut self, record: &AuditRecord) {
         match &record.body {
             Body::Initialized { cluster } => self.cluster_id = Some(cluster.clone()),
             Body::PolicyChanged { settings } => {
@@ -488,19 +489,19 @@ impl State {
         }
     }
 
-    fn note_first_failure(&mut self, record: &Record, finding: &Finding) {
-        // The index of this record is the incident ID.
+    fn note_first_failure(&mut self, record: &AuditRecord, finding: &Finding) {
+        // The index of this audit record is the incident ID.
         let id = IncidentId(self.head.index.0);
         self.open_incident(id, record, finding);
 
-        // A part of a dropped batch can be committed before the batch that replaces it. The records
-        // of both belong to the first incident.
+        // A part of a dropped batch can be committed before the batch that replaces it. The audit
+        // records of both belong to the first incident.
         if self.outage(finding.broker).is_none() {
             self.begin_outage(id, finding, record.at);
         }
     }
 
-    fn note_next_failure(&mut self, record: &Record, finding: &Finding) {
+    fn note_next_failure(&mut self, record: &AuditRecord, finding: &Finding) {
         if let Some(id) = record.incident.filter(|id| self.broker_of(*id).is_some()) {
             self.update_incident(Some(id), |incident| {
                 *incident = Incident::new(record, finding, incident.alert);
@@ -516,7 +517,7 @@ impl State {
         self.forget_settled_failures();
     }
 
-    fn note_write_outage(&mut self, record: &Record, outage: &WriteOutage) {
+    fn note_write_outage(&mut self, record: &AuditRecord, outage: &WriteOutage) {
         self.write_outages
             .retain(|(incident, ..)| *incident != record.incident);
         if outage.ended_ago.is_none() {
@@ -541,7 +542,7 @@ impl State {
         self.drop_empty_broker_statuses(now);
     }
 
-    fn apply_review(&mut self, record: &Record, review: &Review) {
+    fn apply_review(&mut self, record: &AuditRecord, review: &Review) {
         let incident = record.incident;
         let change = incident.and_then(|id| self.changes.get_mut(&ChangeId(id)));
         if let Some(change) = change
@@ -586,7 +587,7 @@ impl State {
         });
     }
 
-    fn apply_decision(&mut self, record: &Record, decision: &Decision) {
+    fn apply_decision(&mut self, record: &AuditRecord, decision: &Decision) {
         self.note_finding_of(decision, record.at);
         self.note_loss_left_to_person(decision, record.at);
         self.forget_temporary_orders(&decision.snapshot);
@@ -772,7 +773,7 @@ impl State {
     }
 }
 
-/// Returns the request that a record carries out, and who made it. `apply_change` itself
+/// Returns the request that an audit record carries out, and who made it. `apply_change` itself
 /// remembers the requests about changes.
 fn operator_request(body: &Body) -> Option<(&Person, RequestId)> {
     match body {
@@ -809,7 +810,8 @@ pub(super) fn new_maintenance(
     }
 }
 
-/// Returns the version of a record that this build may not be able to read. 0 if there is none.
+/// Returns the version of an audit record that this build may not be able to read. 0 if there is
+/// none.
 fn version_of(record: &[u8]) -> u16 {
     #[derive(Deserialize)]
     struct Versioned {

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::IncidentId;
 use tanist_model::basics::time::LogTime;
 use tanist_model::failover::decision::{DecidedAction, Decision};
@@ -43,8 +43,8 @@ pub(super) struct UnreviewedPlan {
 }
 
 impl UnreviewedPlans {
-    /// Takes the next committed record.
-    pub(super) fn note(&mut self, record: &Record) {
+    /// Takes the next committed audit record.
+    pub(super) fn note(&mut self, record: &AuditRecord) {
         self.plans
             .retain(|plan| record.at.since(plan.decision.snapshot.taken_at) < KEPT_FOR);
         if matches!(record.body, Body::LeaderElected) {

@@ -57,7 +57,7 @@ struct Account {
 
 impl OutageAccounts {
     /// Continues the outages that the last leader has left open. `unrecorded` is how long that
-    /// leader went on after its last record.
+    /// leader went on after its last audit record.
     pub(super) fn take_over(state: &State, now: Timestamp, unrecorded: Duration) -> Self {
         let mut accounts = Self::default();
         for (incident, recorded_at, outage) in &state.write_outages {
@@ -269,7 +269,7 @@ impl Account {
         }
     }
 
-    /// An outage that a failover ends at once gets only the record of its end.
+    /// An outage that a failover ends at once gets only the audit record of its end.
     fn is_record_due(&self, incident: Option<IncidentId>, state: &State, now: Timestamp) -> bool {
         let quiet_for = now.since(self.noted_at);
         match state

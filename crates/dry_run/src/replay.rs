@@ -27,8 +27,8 @@ use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::operator::dry_run::{Replay, TriedSetting};
 
-/// The settings whose effect the records can show. The others decide when a decision is made, or
-/// belong to changes.
+/// The settings whose effect the audit records can show. The others decide when a decision is made,
+/// or belong to changes.
 const TRIABLE: [&str; 9] = [
     "act.mode",
     "act.fast_failover",
@@ -48,8 +48,8 @@ pub enum ReplayResult {
     Differs { what: String },
 }
 
-/// Replays the decisions of an incident. `entries` contain them, oldest first, and the records of
-/// their settings.
+/// Replays the decisions of an incident. `entries` contain them, oldest first, and the audit
+/// records of their settings.
 pub fn answer(question: &Replay, entries: &[AuditEntry]) -> OperatorResponse {
     match replay_incident(question, entries) {
         Ok(view) => OperatorResponse::Replayed(Box::new(view)),
@@ -58,7 +58,7 @@ pub fn answer(question: &Replay, entries: &[AuditEntry]) -> OperatorResponse {
 }
 
 fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayView, ReplayRefusal> {
-    // A mistake in a setting is reported first, whatever the records are.
+    // A mistake in a setting is reported first, whatever the audit records are.
     with_settings(Policy::default(), &question.set)?;
 
     let policies: BTreeMap<Digest, Policy> = entries.iter().filter_map(policy_of).collect();

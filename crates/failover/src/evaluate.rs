@@ -32,7 +32,8 @@ pub struct EvaluatedFinding {
 /// A plan, or the reason why there is none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PlanningResult {
-    /// The guard may hold this plan back. It is kept then too, so that the record can show it.
+    /// The guard may hold this plan back. It is kept then too, so that the audit record can show
+    /// it.
     Plan(Box<GuardedPlan>),
     NoPlan(Inaction),
 }
@@ -304,10 +305,10 @@ fn count_ballots(finding: &Finding, ballot: Ballot) -> usize {
 /// Removes the partitions that the decision does not depend on, except those that show whom Kafka
 /// has elected. The load of each broker still counts the whole cluster.
 ///
-/// The record of a decision contains this smaller snapshot, because observations are not replicated
-/// (decision 1). The decision itself was made on the whole snapshot, so a missing partition cannot
-/// harm the cluster. But a replay could then differ from the record (invariant 1). If the planner
-/// or the guard begins to read other partitions, add them to `partitions_of`.
+/// The audit record of a decision contains this smaller snapshot, because observations are not
+/// replicated (decision 1). The decision itself was made on the whole snapshot, so a missing
+/// partition cannot harm the cluster. But a replay could then differ from the record (invariant 1).
+/// If the planner or the guard begins to read other partitions, add them to `partitions_of`.
 pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
     // If there is no plan, and no partition is the reason for that, the decision depends on no
     // partition.

@@ -13,7 +13,7 @@ use tanist_model::kafka::metadata::Partition;
 pub(crate) struct FetchCheck<'a> {
     snapshot: &'a Snapshot,
     /// The working leaders that wait for each follower. `None` stands for the leaders of partitions
-    /// that the snapshot in a record lacks.
+    /// that the snapshot in an audit record lacks.
     waiting_leaders: BTreeMap<BrokerId, BTreeSet<Option<BrokerId>>>,
 }
 

@@ -1,8 +1,8 @@
 //! The policy: all settings that can change a decision.
 //!
-//! Records contain the settings as one flat map, and its digest identifies the policy. The map is
-//! made from the serialized policy, so no field can be missing. The names in records end in the
-//! unit, such as `_ms`.
+//! Audit records contain the settings as one flat map, and its digest identifies the policy. The
+//! map is made from the serialized policy, so no field can be missing. The names in records end in
+//! the unit, such as `_ms`.
 
 mod flat;
 
@@ -25,7 +25,8 @@ use tanist_model::settings::definition::{
 };
 pub use tanist_model::settings::mode::Mode;
 
-/// All settings that can change a decision. Each record names its policy by [`Policy::digest`].
+/// All settings that can change a decision. Each audit record names its policy by
+/// [`Policy::digest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Policy {
@@ -35,7 +36,7 @@ pub struct Policy {
     pub detect: DetectPolicy,
     pub score: ScorePolicy,
     pub guard: GuardPolicy,
-    /// Records leave out this section and the following ones if they equal the default.
+    /// Audit records leave out this section and the following ones if they equal the default.
     #[serde(skip_serializing_if = "is_default")]
     pub change: ChangePolicy,
     #[serde(skip_serializing_if = "is_default")]
@@ -306,7 +307,7 @@ impl Policy {
         entries
     }
 
-    /// Returns all settings with dotted keys and JSON values, as records contain them.
+    /// Returns all settings with dotted keys and JSON values, as audit records contain them.
     pub fn settings(&self) -> BTreeMap<String, String> {
         flatten(self)
     }
@@ -322,7 +323,7 @@ impl Policy {
         self.limits.cool_down_max.min(self.act.failback_after)
     }
 
-    /// Returns the SHA-256 of the settings, which identifies the policy in each record.
+    /// Returns the SHA-256 of the settings, which identifies the policy in each audit record.
     pub fn digest(&self) -> Digest {
         digest_of(&self.settings())
     }

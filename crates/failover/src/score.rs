@@ -3,7 +3,7 @@
 //! Each hard rule that a replica breaks has a name. For all others, the score keeps every part, and
 //! [`Score::key`] says in which order the parts count. The load grows with each assigned partition,
 //! so that the partitions spread over the brokers. Parts are rounded down, so that noise changes no
-//! choice and equal scores share space in the record.
+//! choice and equal scores share space in the audit record.
 
 mod lag;
 
@@ -454,8 +454,8 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
         .filter(|candidate| candidate.ineligible.is_none())
         .collect();
 
-    // Do not count the partitions of the snapshot. A record contains only the affected ones, and a
-    // replay would differ.
+    // Do not count the partitions of the snapshot. An audit record contains only the affected ones,
+    // and a replay would differ.
     let total: u64 = brokers.values().map(|candidate| candidate.leaders).sum();
     let count = u64::try_from(eligible.len()).unwrap_or(u64::MAX).max(1);
 
@@ -633,7 +633,8 @@ fn fails_to_fetch(broker: BrokerId, failed: &BTreeSet<BrokerId>, snapshot: &Snap
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let has_left_isrs = load.shared_isrs < load.replicas;
 
-    // The snapshot in a record has all partitions of the failed leaders, and may lack others.
+    // The snapshot in an audit record has all partitions of the failed leaders, and may lack
+    // others.
     let has_failed_leader = |id: PartitionId| {
         let partition = snapshot.metadata.partitions.get(&id);
         partition

@@ -18,8 +18,8 @@ use tanist_model::failover::observation::{BrokerObservation, PING_INTERVAL, Reac
 use tanist_model::failover::plan::Purpose;
 use tanist_model::failover::snapshot::Snapshot;
 
-/// One plan covers at most this many partitions, unless a single broker has more. Its record then
-/// has about 3 MB.
+/// One plan covers at most this many partitions, unless a single broker has more. Its audit record
+/// then has about 3 MB.
 const PARTITIONS_MAX: u32 = 30_000;
 
 /// Groups findings by the plan that handles them. The first of each group gives the plan its
@@ -95,7 +95,8 @@ fn can_share_plan(
         return true;
     };
 
-    // The record of a decision about another broker has this broker's load, but not its partitions.
+    // The audit record of a decision about another broker has this broker's load, but not its
+    // partitions.
     let is_back_in_isr = outage.removed_from_isr.len()
         > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);
     health.of(broker).has_failed_again || (outage.attempts < ATTEMPTS_MAX && !is_back_in_isr)

@@ -1,6 +1,6 @@
 //! Sample values for the tests of all crates.
 //!
-//! The records show a failover with its failback, then a pause during which the guard stops a
+//! The audit records show a failover with its failback, then a pause during which the guard stops a
 //! second plan.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use crate::answer::change::ChangeSummary;
 use crate::answer::impact::{BrokerTrouble, PartitionsAtRisk};
 use crate::answer::status::{AuditHead, BrokerView, ObservationView, Quorum, StatusView};
 use crate::audit::change::ChangeStatus;
-use crate::audit::record::{Body, Record, Resolution};
+use crate::audit::record::{AuditRecord, Body, Resolution};
 use crate::basics::ids::{
     BrokerId, ChangeId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch,
     NodeId, Offset, PartitionId, Person, Rack, RecordIndex, RequestId, Term, TopicId,
@@ -49,7 +49,7 @@ use crate::settings::mode::Mode;
 /// The ID of the sample topic `orders`.
 pub const ORDERS: TopicId = TopicId([0xaa; 16]);
 const PAYMENTS: TopicId = TopicId([0xbb; 16]);
-/// A made-up digest that stands for a plan in the sample records.
+/// A made-up digest that stands for a plan in the sample audit records.
 pub const PLAN: Digest = Digest([0x5e; 32]);
 
 /// 2026-11-22 03:10:00 UTC.
@@ -71,8 +71,8 @@ pub fn orders(numbers: impl IntoIterator<Item = i32>) -> PartitionSet {
         .collect()
 }
 
-/// Returns all records.
-pub fn history() -> Vec<(RecordIndex, Record)> {
+/// Returns all audit records.
+pub fn history() -> Vec<(RecordIndex, AuditRecord)> {
     let c4 = Some(IncidentId(4));
     let c10 = Some(IncidentId(10));
     let olga = Person("olga".to_owned());
@@ -172,8 +172,8 @@ pub fn alert() -> Notification {
     }
 }
 
-fn record(ms: u64, incident: Option<IncidentId>, body: Body) -> Record {
-    Record {
+fn record(ms: u64, incident: Option<IncidentId>, body: Body) -> AuditRecord {
+    AuditRecord {
         version: 1,
         at: LogTime(ms),
         wall_ms: START_MS + ms,

@@ -29,7 +29,7 @@
 //! - **review**: what the language model said about a plan.
 //! - **alert**: something that a person should look at.
 //! - **change**: what a person has requested, such as more replicas (`chg-31`).
-//! - **record**: one entry of the audit log, which is replicated and hash-chained.
+//! - **audit record**: one entry of the audit log, which is replicated and hash-chained.
 //!
 //! # Example
 //!

@@ -42,7 +42,7 @@ use metadata_log::MetadataLog;
 pub use metrics::{ClusterMetrics, ReplicationMetrics, TopicMetrics};
 use reassignments::Reassignments;
 use tanist_model::audit::cost::CostMeter;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::decision::DecidedAction;
@@ -103,8 +103,8 @@ impl Monitor {
         }
     }
 
-    /// Receives each committed record.
-    pub fn note_record(&mut self, record: &Record) {
+    /// Receives each committed audit record.
+    pub fn note_record(&mut self, record: &AuditRecord) {
         self.write_outages.note(record);
 
         let Some(incident) = record.incident else {

@@ -33,7 +33,7 @@ pub struct ClusterMetrics {
     pub changes: ChangeCounts,
     pub response_times: BTreeMap<BrokerId, DurationCounts>,
     pub failover_times: BTreeMap<FailoverPhase, DurationCounts>,
-    /// For how long any partition has taken no writes, according to the records.
+    /// For how long any partition has taken no writes, according to the audit records.
     pub write_outages: Duration,
     /// Time since the metadata was last confirmed, or since this node started.
     pub metadata_age: Duration,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::audit::write_outage::{Unseen, WriteOutage};
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 
@@ -17,7 +17,7 @@ pub(super) struct WriteOutages {
 }
 
 impl WriteOutages {
-    pub(super) fn note(&mut self, record: &Record) {
+    pub(super) fn note(&mut self, record: &AuditRecord) {
         let Body::WriteOutage(outage) = &record.body else {
             return;
         };
@@ -43,7 +43,7 @@ impl WriteOutages {
     }
 
     /// Returns when the oldest outage began that still waits for one of these brokers. `None` if
-    /// no record shows that.
+    /// no audit record shows that.
     pub(super) fn began_wall_ms(&self, brokers: &BTreeSet<BrokerId>) -> Option<u64> {
         let (began_ms, outage) = self
             .ongoing
@@ -60,9 +60,9 @@ mod tests {
     use super::*;
     use tanist_model::fixture::history;
 
-    fn record(broker: u8, from_s: u64, until_s: u64, ended_ago: Option<Duration>) -> Record {
+    fn record(broker: u8, from_s: u64, until_s: u64, ended_ago: Option<Duration>) -> AuditRecord {
         let (_, any) = history().remove(0);
-        Record {
+        AuditRecord {
             incident: Some(IncidentId(broker.into())),
             wall_ms: until_s * 1000,
             body: Body::WriteOutage(WriteOutage {

@@ -1,7 +1,7 @@
 //! Combines the nodes' reports and the leader's own readings into one snapshot.
 //!
-//! All durations are rounded to milliseconds, so that a record contains exactly what the decision
-//! was based on.
+//! All durations are rounded to milliseconds, so that an audit record contains exactly what the
+//! decision was based on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -269,7 +269,7 @@ fn stuck_by_remedy(readings: &Readings) -> Vec<(StuckRemedy, PartitionSet)> {
         .collect()
 }
 
-/// This needs all partitions, which the snapshot in a record no longer has.
+/// This needs all partitions, which the snapshot in an audit record no longer has.
 fn not_fetching(
     snapshot: &Snapshot,
     policy: &Policy,

@@ -1,5 +1,5 @@
-//! Turns answers and records into text for people: first the result, then the reasons, then the
-//! numbers.
+//! Turns answers and audit records into text for people: first the result, then the reasons, then
+//! the numbers.
 //!
 //! Names that come from users of the Kafka cluster, such as topics and racks, are escaped before
 //! they reach a terminal.

@@ -190,8 +190,8 @@ impl Text {
         })
     }
 
-    /// Returns lines in the form that records and JSON have: plain strings, and the actions beside
-    /// them.
+    /// Returns lines in the form that audit records and JSON have: plain strings, and the actions
+    /// beside them.
     pub fn to_lines(texts: &[Self]) -> (Vec<String>, Vec<PlacedAction>) {
         let mut actions = Vec::new();
         for (line, text) in texts.iter().enumerate() {

@@ -8,7 +8,7 @@ use tanist_controller::event::CommittedRecord;
 use tanist_controller::incident_state;
 use tanist_controller::state::State;
 use tanist_model::answer::status::IncidentState;
-use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::audit::record::{AuditRecord, Body, Resolution};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::LogTime;
@@ -82,7 +82,7 @@ impl Checks {
             return Ok(());
         }
         let what = format!(
-            "record {} does not follow the one before it",
+            "audit record {} does not follow the one before it",
             kept.head.index
         );
         scene.fail("14", Some(kept.record.written_by), what)
@@ -90,7 +90,7 @@ impl Checks {
 
     /// Checks that log time never goes back and never runs ahead of the simulated time, whatever
     /// the wall clocks show.
-    fn check_log_time(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
+    fn check_log_time(&mut self, scene: Scene<'_>, record: &AuditRecord) -> Result<(), Violation> {
         self.count_check("12");
         let (began, first) = *self.log_started.get_or_insert((scene.now, record.at));
         let passed = scene
@@ -118,7 +118,7 @@ impl Checks {
     }
 
     /// Keeps a second copy of the state that must survive a change of leader.
-    fn track_record(&mut self, record: &Record) {
+    fn track_record(&mut self, record: &AuditRecord) {
         match &record.body {
             Body::Paused { .. } => self.paused = Some(record.at),
             Body::Resumed { .. } => self.paused = None,
@@ -202,7 +202,7 @@ impl Checks {
     fn on_outcome(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         outcome: &Outcome,
     ) -> Result<(), Violation> {
         self.count_check("14");

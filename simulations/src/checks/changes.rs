@@ -8,7 +8,7 @@ use crate::kafka::truth::RemovedReplica;
 use tanist_controller::event::CommittedRecord;
 use tanist_controller::state::State;
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{
     BrokerId, ChangeId, IncidentId, NodeId, PartitionId, Person, TopicId,
 };
@@ -26,7 +26,7 @@ use super::kafka_requests::SentRequest;
 use super::recovery::{is_planned_order, may_remove};
 use super::{Checks, Scene, Violation};
 
-/// What the records say about a change.
+/// What the audit records say about a change.
 #[derive(Debug)]
 pub(super) struct RequestedChange {
     request: ChangeRequest,
@@ -147,7 +147,7 @@ impl Checks {
     pub(super) fn check_passing(
         &self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         decision: &Decision,
     ) -> Result<(), Violation> {
         let node = record.written_by;

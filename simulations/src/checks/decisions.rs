@@ -8,7 +8,7 @@ use crate::kafka::fault::FaultKind;
 use tanist_controller::event::PeerReport;
 use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::{Mode, Policy};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId, Rack};
 use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::LogTime;
@@ -102,7 +102,7 @@ impl Checks {
     pub(super) fn check_recorded_review(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         review: &Review,
     ) -> Result<(), Violation> {
         self.count_check("4");
@@ -122,7 +122,7 @@ impl Checks {
     pub(super) fn check_decision(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         decision: &Decision,
     ) -> Result<(), Violation> {
         let DecidedAction::Act { .. } = decision.verdict else {
@@ -173,11 +173,11 @@ impl Checks {
         self.check_replay(scene, record, decision)
     }
 
-    /// Checks that replaying a decision from its record gives the same result.
+    /// Checks that replaying a decision from its audit record gives the same result.
     fn check_replay(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         decision: &Decision,
     ) -> Result<(), Violation> {
         self.count_check("1");
@@ -201,7 +201,7 @@ impl Checks {
 
     pub(super) fn on_policy(
         &mut self,
-        record: &Record,
+        record: &AuditRecord,
         settings: &std::collections::BTreeMap<String, String>,
     ) {
         if let Ok(policy) = Policy::from_settings(settings) {
@@ -220,7 +220,7 @@ impl Checks {
     fn check_permission(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         decision: &Decision,
         plan: &Plan,
     ) -> Result<(), Violation> {
@@ -331,7 +331,7 @@ impl Checks {
     fn check_pause_and_metadata_age(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         snapshot: &Snapshot,
     ) -> Result<(), Violation> {
         let node = Some(record.written_by);
@@ -484,7 +484,7 @@ impl Checks {
     fn check_broker_had_fault(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         broker: BrokerId,
     ) -> Result<(), Violation> {
         self.count_check("5");

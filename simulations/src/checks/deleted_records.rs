@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tanist_model::audit::change::ChangeRecord;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, LeaderEpoch, NodeId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ChangeStep;
@@ -115,7 +115,7 @@ impl DeletedRecords {
     }
 
     /// Notes which losses people have seen and accepted. A new failure gets new limits.
-    pub(super) fn note_record(&mut self, record: &Record) {
+    pub(super) fn note_record(&mut self, record: &AuditRecord) {
         match &record.body {
             Body::Decided(decision)
                 if matches!(decision.verdict, DecidedAction::AwaitApproval { .. })

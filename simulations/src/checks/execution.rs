@@ -8,7 +8,7 @@ use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Requ
 use tanist_consensus::wire::RaftPeerMessage;
 use tanist_controller::event::{CommittedRecord, OperationId};
 use tanist_failover::policy::Mode;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term};
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::decision::DecidedAction;
@@ -64,8 +64,9 @@ impl Checks {
         }
     }
 
-    /// Returns how long ago a node first sent a committed record, by its own clock, and forgets
-    /// the entries up to it. No follower can have restarted its election timer for it earlier.
+    /// Returns how long ago a node first sent a committed audit record, by its own clock, and
+    /// forgets the entries up to it. No follower can have restarted its election timer for it
+    /// earlier.
     fn take_time_since_sending(
         &mut self,
         scene: Scene<'_>,
@@ -87,8 +88,8 @@ impl Checks {
         })
     }
 
-    /// Updates what a node may send. Only the leader that wrote a record gets its permits, at the
-    /// time of its own commit. Their time counts from the sending of the record.
+    /// Updates what a node may send. Only the leader that wrote an audit record gets its permits,
+    /// at the time of its own commit. Their time counts from the sending of the record.
     pub(super) fn update_permits(
         &mut self,
         scene: Scene<'_>,
@@ -408,7 +409,7 @@ impl Checks {
     pub(super) fn on_plan_started(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
     ) -> Result<(), Violation> {
         let Body::Decided(decision) = &record.body else {
             return Ok(());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::ISOLATE_AFTER;
 use tanist_failover::policy::PLAN_VALID_FOR;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::decision::{DecidedAction, Inaction};
@@ -88,8 +88,8 @@ fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
     }
 }
 
-/// Returns whether the record starts a failover that replaces a leader without a fault.
-fn is_needless_election(scene: Scene<'_>, record: &Record) -> bool {
+/// Returns whether the audit record starts a failover that replaces a leader without a fault.
+fn is_needless_election(scene: Scene<'_>, record: &AuditRecord) -> bool {
     let Body::Decided(decision) = &record.body else {
         return false;
     };
@@ -130,7 +130,7 @@ impl Checks {
         self.expected_findings.clear();
     }
 
-    pub(super) fn on_finding(&mut self, scene: Scene<'_>, record: &Record) {
+    pub(super) fn on_finding(&mut self, scene: Scene<'_>, record: &AuditRecord) {
         if is_needless_election(scene, record) {
             self.detection.count_needless_election();
         }
@@ -178,7 +178,7 @@ impl Checks {
     pub(super) fn check_gray_finding(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
     ) -> Result<(), Violation> {
         let (Body::IncidentOpened(finding)
         | Body::FailedAgain(finding)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeRequest;
@@ -43,7 +43,7 @@ impl Checks {
     pub(super) fn check_rejections(
         &mut self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
     ) -> Result<(), Violation> {
         let incident = record.incident.and_then(|id| self.incident_faults.get(&id));
         let broker = incident.map(|(broker, _)| *broker);
@@ -103,7 +103,7 @@ impl Checks {
 
 impl Rejections {
     /// With a demotion, a person takes the rejection of a failover back.
-    fn note_change(&mut self, record: &Record, change: &ChangeRecord) {
+    fn note_change(&mut self, record: &AuditRecord, change: &ChangeRecord) {
         let may_run = match change {
             ChangeRecord::Requested {
                 plan,
@@ -127,7 +127,12 @@ impl Rejections {
         }
     }
 
-    fn check_plan(&self, scene: Scene<'_>, record: &Record, plan: &Plan) -> Result<(), Violation> {
+    fn check_plan(
+        &self,
+        scene: Scene<'_>,
+        record: &AuditRecord,
+        plan: &Plan,
+    ) -> Result<(), Violation> {
         for question in questions_of(plan) {
             let Some(&rejected_at) = self.rejected_at.get(&question) else {
                 continue;
@@ -148,7 +153,7 @@ impl Rejections {
     fn check_held_plan(
         &self,
         scene: Scene<'_>,
-        record: &Record,
+        record: &AuditRecord,
         plan: &Plan,
         objections: &[Objection],
     ) -> Result<(), Violation> {

@@ -1,7 +1,7 @@
 //! Decides when each check runs.
 //!
-//! A record, role change, step or request is checked at once. After each event of a node, the
-//! checks run that this event can affect. Lost records (S3) and replicas (S10) are also checked
+//! An audit record, role change, step or request is checked at once. After each event of a node,
+//! the checks run that this event can affect. Lost records (S3) and replicas (S10) are also checked
 //! after each event of Kafka. Replicated state (S7, 10) is checked on nodes that have applied more
 //! of the Raft log.
 //!

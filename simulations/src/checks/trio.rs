@@ -1,5 +1,5 @@
-//! Checks the trio itself: one leader per term, equal records and states, limited sizes, and a new
-//! leader in time.
+//! Checks the trio itself: one leader per term, equal audit records and states, limited sizes, and
+//! a new leader in time.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ const REQUESTS_MAX: usize = 1_024;
 /// `crates/controller/src/failover/review.rs`).
 const REVIEW_REQUESTS_MAX: usize = 64;
 
-/// Records that wait for the current batch. A new decision round only starts when no batch is
+/// Audit records that wait for the current batch. A new decision round only starts when no batch is
 /// pending, and it writes a few records for each broker.
 const RECORDS_MAX_PER_BROKER: usize = 8;
 
@@ -85,8 +85,8 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks that all nodes have the same record at each index. Returns whether this is the first
-    /// node that has it.
+    /// Checks that all nodes have the same audit record at each index. Returns whether this is the
+    /// first node that has it.
     pub(super) fn check_same_chain(
         &mut self,
         scene: Scene<'_>,
@@ -98,7 +98,7 @@ impl Checks {
         match known {
             Some(hash) if hash != kept.head.hash => {
                 let what = format!(
-                    "record {} differs from the same record on another node",
+                    "audit record {} differs from the same record on another node",
                     kept.head.index
                 );
                 scene.fail("S7", Some(node), what).map(|()| false)
@@ -319,7 +319,7 @@ fn sizes(process: &Process, brokers: usize) -> Vec<(&'static str, usize, usize)>
         ("open intents", state.intents.len(), 1),
         ("broker statuses", state.brokers.len(), brokers),
         (
-            "records waiting for a batch",
+            "audit records waiting for a batch",
             backlog.records,
             each(RECORDS_MAX_PER_BROKER),
         ),

@@ -11,7 +11,7 @@ use crate::injected_bug::InjectedBug;
 use tanist_controller::event::{Effect, Event, NodeRole, OperationId, PeerReport, StepResult};
 use tanist_controller::state::State;
 use tanist_failover::policy::Policy;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, NodeId, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ChangeStep;
@@ -44,7 +44,7 @@ pub(super) struct BugInjector {
     injected_operations: u64,
     /// The topic names in the newest metadata, separated by spaces.
     topic_names: String,
-    last_intent: Option<Record>,
+    last_intent: Option<AuditRecord>,
     repeats: u32,
     delayed_proposals: VecDeque<(Timestamp, Vec<Vec<u8>>)>,
     early_step: Option<EarlyStep>,
@@ -301,7 +301,7 @@ impl BugInjector {
         }
     }
 
-    fn on_record(&mut self, record: &Record, term: Option<Term>, altered: &mut Vec<Effect>) {
+    fn on_record(&mut self, record: &AuditRecord, term: Option<Term>, altered: &mut Vec<Effect>) {
         if intent_plan(record).is_some() {
             self.last_intent = Some(record.clone());
         }
@@ -325,7 +325,7 @@ impl BugInjector {
         if found {
             self.repeats = self.repeats.saturating_add(1);
             altered.extend(
-                records::encode(&Record {
+                records::encode(&AuditRecord {
                     at: record.at,
                     ..last.clone()
                 })
@@ -380,7 +380,7 @@ fn removes_throttle(action: &Action) -> bool {
         .any(|setting| setting.to.is_none() && setting.name.contains(".throttled."))
 }
 
-fn intent_plan(record: &Record) -> Option<(&Plan, tanist_model::failover::plan::PlanDigest)> {
+fn intent_plan(record: &AuditRecord) -> Option<(&Plan, tanist_model::failover::plan::PlanDigest)> {
     let Body::Decided(decision) = &record.body else {
         return None;
     };

@@ -299,7 +299,7 @@ impl Process {
                         self.queue.push_back(QueuedInput::RecordCommitted);
                     }
                 }
-                // The leader proposes the member change again later. No record is lost.
+                // The leader proposes the member change again later. No audit record is lost.
                 Output::Dropped { token, .. } if self.member_change == Some(token) => {}
                 Output::Dropped { .. } => self
                     .queue

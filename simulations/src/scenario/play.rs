@@ -16,7 +16,7 @@ use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_controller::event::PauseFile;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::ChangeStatus;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{NodeId, PartitionId, RecordIndex, TopicId};
 use tanist_model::basics::input::{DigestPrefix, Reason, TopicName};
 use tanist_model::basics::time::Timestamp;
@@ -67,7 +67,7 @@ pub struct Player {
     history: Option<Vec<(Command, Timestamp)>>,
     timeline: Timeline,
     /// For questions about the past.
-    records: Vec<(RecordIndex, Record)>,
+    records: Vec<(RecordIndex, AuditRecord)>,
     /// `None` before the first question or request, and if the last one got no answer.
     last_answer: Option<OperatorResponse>,
 }
@@ -341,8 +341,8 @@ impl Player {
         self.world.as_mut()
     }
 
-    /// Returns all committed records, oldest first.
-    pub fn records(&self) -> &[(RecordIndex, Record)] {
+    /// Returns all committed audit records, oldest first.
+    pub fn records(&self) -> &[(RecordIndex, AuditRecord)] {
         &self.records
     }
 

@@ -1,5 +1,5 @@
 //! The output that a scenario's file keeps: what happened and in which second, without the details
-//! that change whenever Tanist becomes a millisecond faster, or writes one more record.
+//! that change whenever Tanist becomes a millisecond faster, or writes one more audit record.
 //!
 //! A reviewer can then read every changed line. The terminal still shows the exact timeline.
 

@@ -11,7 +11,7 @@ use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange, Request};
 use crate::world::TimelineEvent;
 use tanist_kafka_operations::NewSettings;
 use tanist_model::audit::change::ChangeRecord;
-use tanist_model::audit::record::{Body, Record, Withdrawal};
+use tanist_model::audit::record::{AuditRecord, Body, Withdrawal};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId, TopicId};
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::decision::{DecidedAction, Decision};
@@ -54,8 +54,8 @@ impl CommandOutput {
 pub(super) struct Timeline {
     /// The incidents so far, oldest first.
     incidents: Vec<IncidentId>,
-    /// The changes that people have requested so far. Their records have the same kind of ID as
-    /// those of incidents.
+    /// The changes that people have requested so far. Their audit records have the same kind of ID
+    /// as those of incidents.
     changes: Vec<IncidentId>,
     /// All topics so far, so that a deleted one keeps its name.
     topics: BTreeMap<TopicId, String>,
@@ -92,8 +92,8 @@ impl Timeline {
         self.names = TopicNames::from_map(&self.topics);
     }
 
-    /// Notes the incident or the change that a record begins, if it does.
-    pub(super) fn note(&mut self, record: &Record) {
+    /// Notes the incident or the change that an audit record begins, if it does.
+    pub(super) fn note(&mut self, record: &AuditRecord) {
         let Some(id) = record.incident else { return };
         match record.body {
             Body::IncidentOpened(_) => self.incidents.push(id),
@@ -107,7 +107,7 @@ impl Timeline {
     }
 
     /// Returns `A` for the first incident and the first change, `B` for the second ones, and `AA`
-    /// after `Z`. Unlike the ID, this does not depend on how many records Tanist has written.
+    /// after `Z`. Unlike the ID, this does not depend on how many audit records Tanist has written.
     pub(super) fn letter_of(&self, id: IncidentId) -> Option<String> {
         let place_in = |ids: &[IncidentId]| ids.iter().position(|known| *known == id);
         let place = place_in(&self.changes).or(place_in(&self.incidents))?;
@@ -188,7 +188,7 @@ pub(super) fn is_incident_letter(word: &str) -> bool {
 }
 
 fn record_text(
-    record: &Record,
+    record: &AuditRecord,
     changes: &[IncidentId],
     names: &TopicNames,
 ) -> Option<(&'static str, String)> {

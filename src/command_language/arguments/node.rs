@@ -8,7 +8,7 @@ use super::command::{Command, Query, SetupArguments, Target, UsageError, config_
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 pub(super) enum NodeArguments {
-    /// Show the version, the role and the last stored record of each node
+    /// Show the version, the role and the last stored audit record of each node
     List,
     /// Write the settings and certificates of a new trio, and show how to start it
     Setup(SetupArguments),

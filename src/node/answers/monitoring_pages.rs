@@ -190,7 +190,9 @@ fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
             .and_then(|node| node.last_record)
             .is_some_and(|last| status.audit.index >= last);
     if !has_caught_up {
-        return unavailable("This node has not caught up with the records of Tanist's leader.");
+        return unavailable(
+            "This node has not caught up with the audit records of Tanist's leader.",
+        );
     }
 
     if status.missing.contains(&MissingData::ClusterMetadata)

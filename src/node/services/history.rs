@@ -21,7 +21,7 @@ use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::{HistoryChunk, HistoryRequest};
 use tanist_controller::event::{AuditReport, CommittedRecord};
 use tanist_model::audit::gap::AuditGap;
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{NodeId, RaftIndex, RecordIndex};
@@ -418,7 +418,7 @@ impl History {
         let mut batch = Vec::new();
         let mut head = self.head;
         for bytes in chunk.records {
-            let Ok(record) = from_canonical_bytes::<Record>(&bytes) else {
+            let Ok(record) = from_canonical_bytes::<AuditRecord>(&bytes) else {
                 return tracing::warn!(
                     "{from} sent an invalid record; requesting it from another node"
                 );
@@ -477,7 +477,7 @@ fn notify_if_quarantined(rebuilt: &mpsc::Sender<()>, opened: &OpenedStore) {
 }
 
 /// Returns a record as the audit log stores it. `head` is the head of the chain after this record.
-pub(crate) fn new_record(head: ChainHead, bytes: Vec<u8>, record: &Record) -> NewRecord {
+pub(crate) fn new_record(head: ChainHead, bytes: Vec<u8>, record: &AuditRecord) -> NewRecord {
     let link = ChainedRecord {
         index: head.index,
         bytes,

@@ -1,5 +1,5 @@
 //! Gives the monitor a copy of each observation that the controller receives, and of each committed
-//! record.
+//! audit record.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(crate) fn start_monitor() -> (mpsc::Sender<Observation>, SharedMonitor, Join
     (copies, shared, task)
 }
 
-/// Passes on all records, and also gives them to the monitor.
+/// Passes on all audit records, and also gives them to the monitor.
 pub(crate) fn monitor_records(
     mut updates: mpsc::UnboundedReceiver<HistoryUpdate>,
     monitor: SharedMonitor,

@@ -26,7 +26,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::{Text, actions, render};
 
-/// The list of ended alerts comes from so many records.
+/// The list of ended alerts comes from so many audit records.
 const RECORDS_MAX: u32 = 200;
 
 const TIMEOUTS_COLUMNS: u16 = 100;
@@ -139,7 +139,7 @@ fn details(alert: &Notification) -> Vec<Text> {
     details
 }
 
-/// The alerts that have ended according to the newest records, the newest first.
+/// The alerts that have ended according to the newest audit records, the newest first.
 async fn ended(site: &Site, status: &StatusView) -> Markup {
     let newest = RequestBody::AuditList(Box::new(AuditSearch::newest(RECORDS_MAX)));
     let OperatorResponse::Records(list) = site.ask(newest).await else {

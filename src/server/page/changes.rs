@@ -134,7 +134,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         _ => Sign::Warning,
     };
     let actions = html! {
-        (buttons(&view.summary, site)) " " a.button href={ "/audit?about=" (id) } { "Records" }
+        (buttons(&view.summary, site)) " " a.button href={ "/audit?about=" (id) } { "Audit records" }
     };
 
     let plan = html! {

@@ -36,7 +36,7 @@ use tanist_text::render::{
 const LISTED_SINCE: Duration = Duration::from_secs(365 * 86_400);
 const LISTED_MAX: u32 = 20;
 
-/// A failover has fewer than ten records. Later ones mostly repeat why Tanist waits.
+/// A failover has fewer than ten audit records. Later ones mostly repeat why Tanist waits.
 const RECORDS_MAX: u32 = 200;
 
 pub(super) async fn page(
@@ -132,7 +132,8 @@ async fn story(
         entries.sort_by_key(|entry| entry.index);
     }
 
-    // Other incidents can move the same partitions. An incident has the number of its first record.
+    // Other incidents can move the same partitions. An incident has the number of its first audit
+    // record.
     let since = RequestBody::AuditList(Box::new(AuditSearch {
         from: Some(RecordIndex(id.0)),
         ..AuditSearch::newest(RECORDS_MAX)
@@ -593,7 +594,7 @@ fn records(story: &IncidentStory) -> Markup {
         section.part id="records" {
             header {
                 div {
-                    h2 { "Records" } " "
+                    h2 { "Audit records" } " "
                     p { code { "tanist audit verify" } " detects changed records." }
                 }
             }
@@ -651,7 +652,7 @@ fn without_incidents(status: &StatusView, list: &IncidentsView) -> Page {
     let (sign, headline) = if list.unknown.is_empty() {
         (Sign::Good, "No incident yet.")
     } else {
-        (Sign::Unknown, "No incident in the stored records.")
+        (Sign::Unknown, "No incident in the stored audit records.")
     };
     let mut parts = vec![parts::verdict(sign, headline, mode)];
     if let Some(busiest) = status

@@ -35,7 +35,7 @@ pub struct Site {
     answer: Answer,
     pub(crate) visitor: Visitor,
     pub(crate) options: Arc<SiteOptions>,
-    /// While a page is built: the records that its answers lack. The page names them once.
+    /// While a page is built: the audit records that its answers lack. The page names them once.
     pub(super) missing: Arc<OnceLock<MissingAuditRecords>>,
 }
 

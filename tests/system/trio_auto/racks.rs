@@ -161,8 +161,8 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &AutoTestbed) {
     testbed.end(loaded).await;
 }
 
-/// Compares times and not positions: all records of one decision round have the same time, but a
-/// plan can precede the incident of its second broker.
+/// Compares times and not positions: all audit records of one decision round have the same time,
+/// but a plan can precede the incident of its second broker.
 fn failure_showed_after_first_plan(records: &[AuditEntry]) -> bool {
     let records = || records.iter().map(|entry| &entry.record);
     let first_plan = records()

@@ -238,7 +238,7 @@ impl AutoTestbed {
         println!("audit log exported to {}", file.display());
     }
 
-    /// Waits until all nodes have the same last record, and verifies their audit logs.
+    /// Waits until all nodes have the same last audit record, and verifies their audit logs.
     pub(crate) async fn verified(&self) {
         until("the same last record on all nodes", async || {
             let mut heads = BTreeSet::new();

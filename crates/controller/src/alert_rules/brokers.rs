@@ -686,7 +686,7 @@ fn response<'a>(
 }
 
 /// Returns a lower bound of a count that grows. It follows `current` only at each power of ten,
-/// because each new text of an alert is a record and a notification.
+/// because each new text of an alert is an audit record and a notification.
 fn steady_count(recorded: u64, current: u64) -> u64 {
     let Some(digits) = current.checked_ilog10() else {
         return 0;

@@ -1,4 +1,4 @@
-//! One decision round: from a finding to a verdict, and to the records that follow from it.
+//! One decision round: from a finding to a verdict, and to the audit records that follow from it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -221,8 +221,9 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        // The record of a new finding can end a rejection or a question about missing records. The
-        // guard has not seen that yet, so the decision is left to the round after that record.
+        // The audit record of a new finding can end a rejection or a question about missing
+        // records. The guard has not seen that yet, so the decision is left to the round after that
+        // record.
         let is_left_to_person = state
             .repair(finding.broker)
             .is_some_and(|repair| repair.fault_left_to_person.is_some());
@@ -420,7 +421,7 @@ impl DecisionContext<'_, '_> {
             return;
         };
         match verdict {
-            // The wait counts from this record, so no limit on records may delay it.
+            // The wait counts from this audit record, so no limit on records may delay it.
             DecidedAction::DoNothing(why @ Inaction::AwaitsReview) => {
                 return self.write_inaction(incident, proposal, why);
             }
@@ -571,8 +572,8 @@ impl DecisionContext<'_, '_> {
 
     /// Records why Tanist does not act, at first and then now and then.
     fn record_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
-        // The evidence is in the record of that plan. A copy for each broker of a rack would take
-        // megabytes.
+        // The evidence is in the audit record of that plan. A copy for each broker of a rack would
+        // take megabytes.
         if let Inaction::InPlanFor(other) = why {
             // A plan that already runs for the other broker was made without this one.
             let state = self.step.state;
@@ -595,7 +596,8 @@ impl DecisionContext<'_, '_> {
         };
 
         // Each node forgets a removed broker when it reads the metadata, perhaps before the leader
-        // does. The votes then end, but the record would say that Tanist waits for the broker.
+        // does. The votes then end, but the audit record would say that Tanist waits for the
+        // broker.
         if matches!(&why, Inaction::NothingToDo(kind) if kind.is_failure())
             && is_unlisted_and_silent(broker, self.snapshot)
         {

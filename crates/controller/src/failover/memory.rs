@@ -25,7 +25,7 @@ const BACKOFF_REFUSED: (Duration, Duration) = (BACKOFF.0, Duration::from_secs(60
 /// the attempts are used up.
 const BACKOFF_FAILBACK: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(240));
 
-/// When a reason for not acting is recorded again, counted from its first record.
+/// When a reason for not acting is recorded again, counted from its first audit record.
 const REPEAT_AFTER: [Duration; 3] = [
     Duration::from_mins(1),
     Duration::from_mins(10),
@@ -35,7 +35,7 @@ const REPEAT_AFTER: [Duration; 3] = [
 /// How often it is recorded after that.
 const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
 
-/// A shorter time without action adds nothing to the other records of a closed incident.
+/// A shorter time without action adds nothing to the other audit records of a closed incident.
 const UNWRITTEN_MIN: Duration = Duration::from_secs(1);
 
 /// The memories of all incidents.
@@ -197,10 +197,11 @@ pub(super) struct InactionLog {
     reason: Inaction,
     reason_since: Timestamp,
     last_round_at: Timestamp,
-    /// How many rounds no record covers yet, and since when. Rounds before a plan do not count.
+    /// How many rounds no audit record covers yet, and since when. Rounds before a plan do not
+    /// count.
     rounds_unwritten: u64,
     unwritten_since: Timestamp,
-    /// When the last record was written, and when the last one with a new reason.
+    /// When the last audit record was written, and when the last one with a new reason.
     written_at: Timestamp,
     changed_at: Timestamp,
     /// The recorded reasons, the newest last.
@@ -212,7 +213,7 @@ pub(super) struct InactionLog {
 pub(super) enum InactionUpdate {
     /// A new reason.
     New,
-    /// The same reason again, with the number of rounds and the time since the last record.
+    /// The same reason again, with the number of rounds and the time since the last audit record.
     Ongoing {
         rounds: u64,
         lasted: Duration,
@@ -234,8 +235,8 @@ impl InactionLog {
         }
     }
 
-    /// Counts a round without action. `is_recorded` tells whether the newest record of the incident
-    /// has the same reason.
+    /// Counts a round without action. `is_recorded` tells whether the newest audit record of the
+    /// incident has the same reason.
     pub(super) fn record_round(
         &mut self,
         now: Timestamp,
@@ -301,7 +302,7 @@ impl InactionLog {
             .is_some_and(|written| written.same_kind(why))
     }
 
-    /// Returns the record for the rounds since the last one, when the incident is closed.
+    /// Returns the audit record for the rounds since the last one, when the incident is closed.
     pub(super) fn last_record(self) -> Option<Body> {
         let duration = self.last_round_at.since(self.unwritten_since);
         if self.rounds_unwritten <= 1 || duration < UNWRITTEN_MIN {
@@ -329,7 +330,7 @@ mod tests {
         Timestamp(0).plus(Duration::from_millis(ms))
     }
 
-    /// Runs a decision round every 250 ms. Returns the second of each record, and whether its
+    /// Runs a decision round every 250 ms. Returns the second of each audit record, and whether its
     /// reason is new.
     fn records(reason: impl Fn(u64) -> Inaction, seconds: u64) -> Vec<(u64, bool)> {
         let mut log = InactionLog::new(after(0), &reason(0));

@@ -194,8 +194,8 @@ impl Watch {
 }
 
 /// Notes in the outcome of a plan to which of its requests Kafka has responded meanwhile, so that
-/// the record does not say that a broker may hold them. They stay open until new readings show no
-/// removal.
+/// the audit record does not say that a broker may hold them. They stay open until new readings
+/// show no removal.
 pub(crate) fn add_responses(outcome: &mut Outcome, with_response: &BTreeSet<OpenRequest>) {
     // Without a holder, the response counts as having come in time. Tanist would then blame the
     // loss on Kafka's release, and stop using fast failovers.

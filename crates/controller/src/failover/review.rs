@@ -369,9 +369,10 @@ pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
 /// Lets the first failover of a failure wait for its review, if the operator wants that.
 ///
 /// Clients cannot write meanwhile, so the wait has two limits. `llm.failover_waits` counts from a
-/// committed record, so neither a new plan nor a new Raft leader prolongs it. And it ends when the
-/// failure has lasted for half of `replica.lag.time.max.ms`: after the whole time, a leader that is
-/// cut off has dropped its followers from the ISR, so they cannot be elected any more.
+/// committed audit record, so neither a new plan nor a new Raft leader prolongs it. And it ends
+/// when the failure has lasted for half of `replica.lag.time.max.ms`: after the whole time, a
+/// leader that is cut off has dropped its followers from the ISR, so they cannot be elected any
+/// more.
 ///
 /// If brokers share a plan, a doubt about any of them holds it, and the oldest failure sets the
 /// limits.
@@ -430,8 +431,8 @@ pub(super) fn urgent_plan_wait(
 
 /// Returns whether the next decision round would be too late.
 fn must_stop_waiting(context: &StepContext<'_>, outage: &BrokerOutage) -> bool {
-    // Log time stands still from a leader's last record until the next one's election. So a new
-    // leader does not know for how long clients have waited, and must not add to that.
+    // Log time stands still from a leader's last audit record until the next one's election. So a
+    // new leader does not know for how long clients have waited, and must not add to that.
     let since = match outage.reviews.awaited_since {
         Some(since) if since > context.state.leader_elected_at => since,
         _ => return true,

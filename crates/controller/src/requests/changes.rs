@@ -705,7 +705,7 @@ impl RequestContext<'_, '_> {
         self.record_and_answer(IncidentRef::New, record, answer)
     }
 
-    /// Returns the record of a new change.
+    /// Returns the audit record of a new change.
     fn requested(&self, change: &Change) -> Body {
         Body::Change(ChangeRecord::Requested {
             plan: Arc::clone(&change.plan),
@@ -722,8 +722,8 @@ impl RequestContext<'_, '_> {
         })
     }
 
-    /// Returns the record that demotes brokers for planned work. It needs the same approvals as
-    /// `tanist demote`.
+    /// Returns the audit record that demotes brokers for planned work. It needs the same approvals
+    /// as `tanist demote`.
     pub(super) fn demotion_for_work(
         &mut self,
         brokers: BTreeSet<BrokerId>,
@@ -764,7 +764,7 @@ impl RequestContext<'_, '_> {
     /// leads by then, nothing runs, and the alert about a stopped change tells people.
     fn plan_change_again(&mut self, id: ChangeId) -> Answered {
         let state = self.step.state;
-        // Raft may have dropped the record of its end. The next round then writes it again.
+        // Raft may have dropped the audit record of its end. The next round then writes it again.
         let Some(old) = state.changes.get(&id).filter(|old| {
             matches!(old.status, ChangeStatus::OutOfDate { .. })
                 && state.replacement_of(id).is_none()

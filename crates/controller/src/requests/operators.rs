@@ -1,6 +1,6 @@
 //! Carries out what operators request: approve, reject, undo, pause, resume.
 //!
-//! The API has already checked the operator's role. The answer follows once the record is
+//! The API has already checked the operator's role. The answer follows once the audit record is
 //! committed.
 
 use std::collections::BTreeSet;
@@ -47,7 +47,7 @@ pub(crate) struct RequestContext<'a, 'b> {
     pub(crate) plan: Option<NewPlan>,
 }
 
-/// Returns whether a request depends on records that may still be being committed.
+/// Returns whether a request depends on audit records that may still be being committed.
 ///
 /// Otherwise, one of two approvals could be lost.
 pub(crate) fn needs_committed_records(body: &RequestBody) -> bool {
@@ -65,7 +65,7 @@ pub(crate) fn needs_committed_records(body: &RequestBody) -> bool {
 #[derive(Debug)]
 pub(crate) enum Answered {
     Now(OperatorResponse),
-    /// The [`RecordWriter`] sends it when the records of the request are committed.
+    /// The [`RecordWriter`] sends it when the audit records of the request are committed.
     AfterCommit,
     /// Another thread makes a plan. The request is then carried out again, with that plan.
     AfterPlanning,
@@ -131,7 +131,7 @@ impl<'b> RequestContext<'_, 'b> {
         }
     }
 
-    /// Writes a record, and answers "done" once it is committed.
+    /// Writes an audit record, and answers "done" once it is committed.
     fn record(&mut self, incident: IncidentRef, body: Body, plan: Option<PlanDigest>) -> Answered {
         self.record_and_answer(
             incident,
@@ -539,7 +539,7 @@ impl<'b> RequestContext<'_, 'b> {
         self.record_and_answer(IncidentRef::Open(id), decision, answer)
     }
 
-    /// Returns the record of a decision that an operator has made.
+    /// Returns the audit record of a decision that an operator has made.
     fn decision(
         &self,
         id: IncidentId,

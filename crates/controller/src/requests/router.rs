@@ -122,9 +122,9 @@ impl<C> Router<C> {
         self.has_new_leader = !matches!(role, NodeRole::Leaderless(_));
     }
 
-    /// Call this after each committed record. Passes the requests that the last leader has not
-    /// responded to the new one, which accepts requests as soon as it has committed a record. They
-    /// keep their IDs, so none is carried out twice.
+    /// Call this after each committed audit record. Passes the requests that the last leader has
+    /// not responded to the new one, which accepts requests as soon as it has committed a record.
+    /// They keep their IDs, so none is carried out twice.
     pub fn record_committed(&mut self, role: NodeRole) -> Vec<Routed<C>> {
         if !std::mem::take(&mut self.has_new_leader) {
             return Vec::new();

@@ -65,7 +65,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         } else {
             Quorum::Lost
         },
-        // The leader's settings apply. Before the first record, this node shows its own.
+        // The leader's settings apply. Before the first audit record, this node shows its own.
         mode: state.mode.unwrap_or(context.options.policy.mode),
         fast_failover: context.options.policy.act.fast_failover,
         releases: context
@@ -120,7 +120,7 @@ fn settings_problems(context: &StepContext<'_>) -> Vec<String> {
 
 /// Returns the brokers in maintenance.
 pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
-    // The wall clock can jump, so it counts only until this process gets its first record.
+    // The wall clock can jump, so it counts only until this process gets its first audit record.
     context
         .state
         .maintenance

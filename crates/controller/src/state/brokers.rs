@@ -7,7 +7,7 @@ use super::{OriginalPartitionOrder, State};
 use tanist_failover::plan::write_rate;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_failover::timing::{DOWN_MAX, SHUT_DOWN_MAX};
-use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::audit::record::{AuditRecord, Body, Resolution};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::request::ChangeRequest;
@@ -266,9 +266,12 @@ impl State {
         }
     }
 
-    /// Checks a record before it is applied. Returns `None` if it has no transition, or a possible
-    /// one.
-    pub(super) fn impossible_transition(&self, record: &Record) -> Option<ImpossibleTransition> {
+    /// Checks an audit record before it is applied. Returns `None` if it has no transition, or a
+    /// possible one.
+    pub(super) fn impossible_transition(
+        &self,
+        record: &AuditRecord,
+    ) -> Option<ImpossibleTransition> {
         let Body::BrokerChanged { broker, transition } = &record.body else {
             return None;
         };

@@ -1,4 +1,4 @@
-//! How the records about requested changes alter the replicated state.
+//! How the audit records about requested changes alter the replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tanist_change_planner::drains;
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, IncidentId, Person};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
@@ -167,7 +167,7 @@ impl State {
         recent < SUGGESTIONS_MAX
     }
 
-    pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
+    pub(super) fn apply_change(&mut self, record: &AuditRecord, change: &ChangeRecord) {
         let id = record.incident.map(ChangeId);
         let was_done = self.is_change_done(id);
         let was_demoting = !self.approved_demotion(id).is_empty();
@@ -226,7 +226,7 @@ impl State {
         }
     }
 
-    fn update_changes(&mut self, record: &Record, change: &ChangeRecord) {
+    fn update_changes(&mut self, record: &AuditRecord, change: &ChangeRecord) {
         match change {
             ChangeRecord::Requested {
                 plan,
@@ -259,7 +259,7 @@ impl State {
                     self.suggested_at.push_back(record.at);
                 }
 
-                // The index of this record is the ID.
+                // The index of this audit record is the ID.
                 let id = ChangeId(IncidentId(self.head.index.0));
                 self.changes.insert(id, change);
                 self.use_tanist_setting(id, record.wall_ms);
@@ -339,7 +339,7 @@ impl State {
     }
 
     /// Notes an approval, and starts the change if it was the last one that is needed.
-    fn count_approval(&mut self, record: &Record, by: &Person) {
+    fn count_approval(&mut self, record: &AuditRecord, by: &Person) {
         let mut has_started = false;
         self.update_change(record, |change| {
             change.approvals.insert(by.clone());
@@ -394,7 +394,7 @@ impl State {
         self.settings.insert(name.clone(), setting);
     }
 
-    fn update_change(&mut self, record: &Record, update: impl FnOnce(&mut Change)) {
+    fn update_change(&mut self, record: &AuditRecord, update: impl FnOnce(&mut Change)) {
         if let Some(change) = record
             .incident
             .and_then(|id| self.changes.get_mut(&ChangeId(id)))

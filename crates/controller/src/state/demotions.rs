@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tanist_change_planner::{PlannedWork, moved_partitions};
 use tanist_model::audit::change::ChangeStatus;
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::basics::time::{LogTime, millis};
 use tanist_model::change::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_demoted_last};
@@ -96,7 +96,7 @@ impl State {
 
     /// Notes that a change begins or is done. A broker is demoted from the first step on, and
     /// promoted after the last one.
-    pub(super) fn update_demotions(&mut self, id: ChangeId, record: &Record) {
+    pub(super) fn update_demotions(&mut self, id: ChangeId, record: &AuditRecord) {
         let Some(change) = self.changes.get(&id) else {
             return;
         };

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::State;
 use tanist_failover::timing::PAST_EVENT_SHOWN_FOR;
 use tanist_model::audit::cost::CostMeter;
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::time::LogTime;
 use tanist_model::failover::decision::Inaction;
@@ -85,7 +85,7 @@ impl Symptoms {
 }
 
 impl Incident {
-    pub(super) fn new(record: &Record, finding: &Finding, alert: IncidentId) -> Self {
+    pub(super) fn new(record: &AuditRecord, finding: &Finding, alert: IncidentId) -> Self {
         let unnoticed_ms = u64::try_from(finding.unreachable_for.as_millis()).unwrap_or_default();
         Self {
             broker: finding.broker,
@@ -134,7 +134,12 @@ impl State {
             .map_or(FindingKind::Unknown, |outage| outage.cause)
     }
 
-    pub(super) fn open_incident(&mut self, id: IncidentId, record: &Record, finding: &Finding) {
+    pub(super) fn open_incident(
+        &mut self,
+        id: IncidentId,
+        record: &AuditRecord,
+        finding: &Finding,
+    ) {
         let previous = self
             .incidents
             .values()

@@ -47,7 +47,7 @@ pub struct PendingApproval {
     pub blocking_followers: Option<BlockingFollowers>,
     /// Who has approved it.
     pub approvals: BTreeSet<Person>,
-    /// The record of the decision.
+    /// The audit record of the decision.
     pub record: RecordIndex,
 }
 
@@ -69,7 +69,7 @@ pub struct Intent {
     pub term: Term,
     /// The node that runs it.
     pub node: NodeId,
-    /// The record of the intent.
+    /// The audit record of the intent.
     pub record: RecordIndex,
 }
 
@@ -99,24 +99,24 @@ impl OriginalPartitionOrder {
 /// Why a committed entry was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnappliedEntry {
-    /// It does not continue the current record.
-    #[error("entry {0} does not continue the current record")]
+    /// It does not continue the current audit record.
+    #[error("entry {0} does not continue the current audit record")]
     UnexpectedChunk(RaftIndex, #[source] ChunkError),
-    /// Its bytes are not a canonical record.
+    /// Its bytes are not a canonical audit record.
     #[error(
-        "entry {0} is not a record that this node can read: run the same release of Tanist on \
-         all nodes"
+        "entry {0} is not an audit record that this node can read: run the same release of Tanist \
+         on all nodes"
     )]
     Unreadable(RaftIndex, #[source] CanonicalError),
     /// A later version of Tanist wrote it. This node must stop.
     #[error(
-        "entry {0} has a record of version {1}, but this node reads only up to {RECORD_VERSION}: \
-         upgrade Tanist"
+        "entry {0} has an audit record of version {1}, but this node reads only up to \
+         {RECORD_VERSION}: upgrade Tanist"
     )]
     UnsupportedVersion(RaftIndex, u16),
     #[error(
-        "entry {0} has a record of version {1}, from a build before Tanist 0.1.0: export the \
-         audit log with that build, and start all nodes with empty data folders"
+        "entry {0} has an audit record of version {1}, from a build before Tanist 0.1.0: export \
+         the audit log with that build, and start all nodes with empty data folders"
     )]
     OutdatedVersion(RaftIndex, u16),
 }

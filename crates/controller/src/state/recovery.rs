@@ -2,7 +2,7 @@
 
 use super::{OperatorPause, State};
 use tanist_model::audit::change::ChangeStatus;
-use tanist_model::audit::record::{Record, Withdrawal};
+use tanist_model::audit::record::{AuditRecord, Withdrawal};
 use tanist_model::basics::ids::Person;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::restart::{RestartEvent, RestartStatus, RestartStep, RestartStop};
@@ -10,11 +10,11 @@ use tanist_model::change::restart::{RestartEvent, RestartStatus, RestartStep, Re
 const REASON: &str = "Tanist was recovered: check roles, tokens and changes before you resume";
 
 impl State {
-    /// Stops everything that people may have taken back in records that are lost.
+    /// Stops everything that people may have taken back in audit records that are lost.
     ///
     /// Open intents stay, but cannot run, because their term has ended (invariant 2). The next
     /// leader reads from Kafka what became of them, and records their outcomes.
-    pub(super) fn apply_recovery(&mut self, record: &Record, by: &Person) {
+    pub(super) fn apply_recovery(&mut self, record: &AuditRecord, by: &Person) {
         let reason = match &self.operator_pause {
             Some(earlier) => format!(
                 "{REASON} (paused before by {}: {})",

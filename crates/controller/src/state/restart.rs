@@ -1,6 +1,6 @@
-//! How the records about a rolling restart alter the replicated state.
+//! How the audit records about a rolling restart alter the replicated state.
 
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::Actor;
 use tanist_model::change::restart::{
     KafkaProcess, Restart, RestartEvent, RestartPhase, RestartStatus, RestartStep, RestartStop,
@@ -9,7 +9,7 @@ use tanist_model::change::restart::{
 use super::State;
 
 impl State {
-    pub(super) fn apply_restart(&mut self, record: &Record, event: &RestartEvent, by: &Actor) {
+    pub(super) fn apply_restart(&mut self, record: &AuditRecord, event: &RestartEvent, by: &Actor) {
         if let RestartEvent::Began {
             call,
             processes,

@@ -1,4 +1,4 @@
-//! Records about logins, refused requests and the settings files of the nodes.
+//! Audit records about logins, refused requests and the settings files of the nodes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tanist_text::render::{Style, open_alerts};
 #[test]
 fn only_the_records_of_a_request_have_its_login() {
     let mut world = auto();
-    // The second record waits in the queue while the first one is being committed.
+    // The second audit record waits in the queue while the first one is being committed.
     world.request_body(1, pause());
     world.request_body(2, pause());
     let request = OperatorRequest {

@@ -1,11 +1,11 @@
-//! Situations, requests and views of the committed records that several tests share.
+//! Situations, requests and views of the committed audit records that several tests share.
 
 use std::time::Duration;
 
 use super::world::{VICTIM, World};
 use crate::event::NodeRole;
 use tanist_failover::policy::{ActPolicy, Mode, Policy};
-use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
+use tanist_model::audit::record::{AuditRecord, Body, RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, Person, RaftIndex, Term};
 use tanist_model::basics::time::LogTime;
@@ -116,7 +116,7 @@ pub(super) fn says(verdict: ReviewVerdict) -> ReviewAnswer {
     })
 }
 
-/// Applies the record of a recovery to the state, without a step of the leader.
+/// Applies the audit record of a recovery to the state, without a step of the leader.
 pub(super) fn recover(world: &mut World) {
     let body = Body::TrioRecovered {
         by: Person("ada".to_owned()),
@@ -136,8 +136,8 @@ pub(super) fn record_of_n2(
     term: Term,
     policy: Digest,
     body: Body,
-) -> Record {
-    Record {
+) -> AuditRecord {
+    AuditRecord {
         version: RECORD_VERSION,
         at,
         wall_ms,
@@ -168,12 +168,12 @@ pub(super) fn fence(world: &mut World) {
 }
 
 impl World {
-    /// Returns the kind of each committed record.
+    /// Returns the kind of each committed audit record.
     pub(super) fn kinds(&self) -> Vec<&'static str> {
         self.find(|body| Some(body.kind()))
     }
 
-    /// Returns how many records of this kind are committed.
+    /// Returns how many audit records of this kind are committed.
     pub(super) fn count(&self, kind: &str) -> usize {
         self.records
             .iter()
@@ -181,7 +181,7 @@ impl World {
             .count()
     }
 
-    /// Returns what `read` finds in the committed records.
+    /// Returns what `read` finds in the committed audit records.
     pub(super) fn find<'a, T>(&'a self, read: impl Fn(&'a Body) -> Option<T>) -> Vec<T> {
         self.records
             .iter()

@@ -855,7 +855,7 @@ fn record_of_another_operator_does_not_confirm_a_command() {
     world.ask_as("bob", 1, pause());
     let bobs = std::mem::take(&mut world.proposed);
 
-    // Raft reports an unknown outcome for this record, but commits it later.
+    // Raft reports an unknown outcome for this audit record, but commits it later.
     world.event(Event::ProposalDropped);
     world.ask_as("ada", 2, pause());
     world.proposed = bobs;

@@ -164,7 +164,7 @@ fn rebuilt_audit_log_is_recorded_once() {
     assert_eq!(records(&world, 1), 2, "it was damaged again");
 }
 
-/// Returns the report of a node that lacks its first `count` records.
+/// Returns the report of a node that lacks its first `count` audit records.
 fn lacks(count: u8) -> AuditReport {
     let after = ChainHead::GENESIS;
     let end = (0..count).fold(after, |head, n| head.extend(&[n]));

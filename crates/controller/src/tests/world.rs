@@ -16,7 +16,7 @@ use tanist_failover::fixture::offsets_reading;
 use tanist_failover::fixture::{PLAIN, parse};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::{ChangesDenied, Record};
+use tanist_model::audit::record::{AuditRecord, ChangesDenied};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, Person, RaftIndex,
@@ -67,8 +67,8 @@ pub(super) struct World {
     raft: u64,
     /// Entries that are proposed, but not committed yet.
     pub(super) proposed: Vec<Vec<u8>>,
-    /// The committed records.
-    pub(super) records: Vec<Record>,
+    /// The committed audit records.
+    pub(super) records: Vec<AuditRecord>,
     pub(super) sent: Vec<Sent>,
     /// The read-backs without a response.
     pub(super) read_backs: Vec<OperationId>,
@@ -133,7 +133,7 @@ fn path() -> Listener {
 }
 
 impl World {
-    /// Returns a leader of a healthy cluster with its first records committed.
+    /// Returns a leader of a healthy cluster with its first audit records committed.
     pub(super) fn leading(policy: Policy) -> Self {
         Self::leading_of(PLAIN, policy, LlmReview::Off)
     }

@@ -46,7 +46,7 @@ pub struct ClusterSnapshot {
 #[derive(Serialize, Deserialize)]
 struct Header {
     format: String,
-    /// The version of records, because these contain snapshots too.
+    /// The version of audit records, because these contain snapshots too.
     version: u16,
     sha256: Digest,
 }

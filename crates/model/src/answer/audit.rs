@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::change::{ChangeRecord, ChangeStatus};
-use crate::audit::record::{Body, Record, finding_of};
+use crate::audit::record::{AuditRecord, Body, finding_of};
 use crate::basics::ids::{BrokerId, Digest, Person, RecordIndex, TopicId};
 use crate::basics::input::TopicName;
 use crate::basics::moment::Period;
@@ -225,7 +225,7 @@ pub struct AuditEntry {
     pub index: RecordIndex,
     /// The chain's hash after this record, if the answering node has it.
     pub hash: Option<Digest>,
-    pub record: Record,
+    pub record: AuditRecord,
     /// The names of topics, if the record has only their IDs. Only `audit show` looks them up.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub topics: BTreeMap<TopicId, String>,

@@ -262,7 +262,7 @@ pub enum TimeoutEffect {
     Later,
     /// The broker responds in time, so Tanist does not make this decision.
     NotMade,
-    /// The records do not show whether Tanist makes this decision.
+    /// The audit records do not show whether Tanist makes this decision.
     Unknown,
     /// It follows a decision that is `NotMade` or `Unknown`, so its evidence does not apply.
     NotReplayed,
@@ -308,13 +308,13 @@ pub struct Silence {
     pub tried_timeout: Duration,
 }
 
-/// Whether the records show when a silent broker responded again.
+/// Whether the audit records show when a silent broker responded again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SilenceEnd {
     #[serde(rename = "answered")]
     Responded,
-    /// No record shows a response, so the silence may have lasted longer.
+    /// No audit record shows a response, so the silence may have lasted longer.
     NotRecorded,
 }
 
@@ -323,10 +323,10 @@ pub enum SilenceEnd {
 #[serde(rename_all = "snake_case")]
 pub enum ReplayRefusal {
     NoDecisions(IncidentId),
-    /// The settings of this decision are not among the records, or this version of Tanist does not
-    /// know them.
+    /// The settings of this decision are not among the audit records, or this version of Tanist
+    /// does not know them.
     SettingsUnknown(RecordIndex),
-    /// The setting does not exist, or the records cannot show its effect.
+    /// The setting does not exist, or the audit records cannot show its effect.
     CannotTry {
         name: String,
         possible: Vec<String>,

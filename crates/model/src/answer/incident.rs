@@ -1,6 +1,6 @@
 //! Incidents: what failed, what Tanist did, what was lost, and how long clients waited.
 //!
-//! [`summarize`] works all of that out from the records. Other code only words the result.
+//! [`summarize`] works all of that out from the audit records. Other code only words the result.
 
 mod leaders;
 mod response;
@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::cost::Cost;
-use crate::audit::record::{Body, Record, Resolution};
+use crate::audit::record::{AuditRecord, Body, Resolution};
 use crate::audit::write_outage::{Unseen, WriteStop};
 use crate::basics::ids::{BrokerId, IncidentId, Person, TopicId};
 use crate::basics::input::Reason;
@@ -53,16 +53,17 @@ pub struct IncidentsView {
     pub pages: Vec<PageReport>,
     /// Whether the period has more incidents than one answer can contain.
     pub has_more: bool,
-    /// The times without stored records that can hide an incident, a page, or the end of one.
+    /// The times without stored audit records that can hide an incident, a page, or the end of one.
     #[serde(default)]
     pub unknown: Vec<Period>,
-    /// The incidents of the period that are not listed, because their first records are missing.
+    /// The incidents of the period that are not listed, because their first audit records are
+    /// missing.
     #[serde(default)]
     pub left_out: BTreeSet<IncidentId>,
 }
 
 impl IncidentsView {
-    /// Returns whether the records show no end of an incident or of a page.
+    /// Returns whether the audit records show no end of an incident or of a page.
     pub fn has_open_ends(&self) -> bool {
         self.incidents.iter().any(|one| one.end.is_none())
             || self.pages.iter().any(|one| one.ended_wall_ms.is_none())
@@ -82,8 +83,8 @@ pub struct PageReport {
 }
 
 impl PageReport {
-    /// Finds the pages in records, which come oldest first. Returns the newest page first.
-    pub fn all_in<'a>(records: impl IntoIterator<Item = &'a Record>) -> Vec<Self> {
+    /// Finds the pages in audit records, which come oldest first. Returns the newest page first.
+    pub fn all_in<'a>(records: impl IntoIterator<Item = &'a AuditRecord>) -> Vec<Self> {
         let mut open: BTreeMap<&String, Vec<(u64, &Notification)>> = BTreeMap::new();
         let mut pages = Vec::new();
         for record in records {
@@ -173,7 +174,7 @@ pub struct IncidentReport {
 pub struct ExplainedIncident {
     /// As in the answer of `report`. `losses` has the loss, and `cost.writes` the duration.
     pub report: IncidentReport,
-    /// Who took over from the broker, as far as records show it. Others can lead by now.
+    /// Who took over from the broker, as far as audit records show it. Others can lead by now.
     pub new_leaders: Vec<Successor>,
     /// The names of the topics in which the broker led partitions.
     pub topics: BTreeMap<TopicId, String>,
@@ -211,7 +212,8 @@ pub struct Losses {
 }
 
 impl Losses {
-    /// Returns whether a record shows a loss, or an election that can have had one with acks=all.
+    /// Returns whether an audit record shows a loss, or an election that can have had one with
+    /// acks=all.
     pub fn are_known(&self) -> bool {
         self.recovery.is_some() || self.alert.is_some() || self.acks_one != AcksOneLoss::default()
     }
@@ -223,7 +225,7 @@ impl Losses {
 pub enum Replacement {
     /// The broker has failed only as a follower.
     NotNeeded,
-    /// No record shows one.
+    /// No audit record shows one.
     NotSeen,
     ByTanist,
     /// The broker leads nothing, and Tanist has elected nobody. Usually, Kafka has replaced it.
@@ -235,7 +237,7 @@ pub enum Replacement {
 pub struct Intervention {
     pub by: Person,
     pub kind: InterventionKind,
-    /// Why the plan was made. `None` if its record was not read.
+    /// Why the plan was made. `None` if its audit record was not read.
     pub origin: Option<Origin>,
     pub reason: Option<Reason>,
 }

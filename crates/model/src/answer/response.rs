@@ -66,7 +66,7 @@ pub enum OperatorResponse {
     ExportPage {
         /// NDJSON lines in the format of [`crate::audit::export`].
         lines: Vec<String>,
-        /// The first record of the next page, if there is one.
+        /// The first audit record of the next page, if there is one.
         next: Option<RecordIndex>,
     },
     Incidents(Box<IncidentsView>),
@@ -94,7 +94,7 @@ pub enum OperatorResponse {
     Changes(Vec<ChangeSummary>),
     Advice(Box<AdviceView>),
     Done {
-        /// The record that was committed for the request, if any.
+        /// The audit record that was committed for the request, if any.
         record: Option<RecordIndex>,
         /// The plan that the request affected or created, if any.
         plan: Option<PlanDigest>,
@@ -138,7 +138,7 @@ pub enum OperatorResponse {
 }
 
 impl OperatorResponse {
-    /// Adds the notice about missing records, if there are any.
+    /// Adds the notice about missing audit records, if there are any.
     pub fn with_notice(self, missing: MissingAuditRecords) -> Self {
         if missing == MissingAuditRecords::default() {
             return self;
@@ -149,7 +149,7 @@ impl OperatorResponse {
         }
     }
 
-    /// Removes the notice about missing records. The caller must show them in another way.
+    /// Removes the notice about missing audit records. The caller must show them in another way.
     pub fn without_notice(self) -> Self {
         match self {
             Self::Incomplete { answer, .. } => *answer,
@@ -168,8 +168,8 @@ impl OperatorResponse {
     }
 }
 
-/// The answer to a `why` question. It comes from records, and from the changes of the cluster that
-/// the node has seen.
+/// The answer to a `why` question. It comes from audit records, and from the changes of the cluster
+/// that the node has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
     /// How the question was understood.
@@ -182,7 +182,7 @@ pub struct Explanation {
     /// The facts of each incident that the lines tell in full, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<ExplainedIncident>,
-    /// The records that support the answer.
+    /// The audit records that support the answer.
     pub cites: Vec<RecordIndex>,
     /// Whether the same question with `details` has a longer answer.
     pub has_details: bool,

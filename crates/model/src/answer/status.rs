@@ -53,7 +53,7 @@ pub struct StatusView {
         skip_serializing_if = "Option::is_none"
     )]
     pub works_again_for: Option<Duration>,
-    /// `None` before the first record.
+    /// `None` before the first audit record.
     pub cluster: Option<ClusterId>,
     pub leader: Option<NodeId>,
     pub term: Term,
@@ -116,7 +116,7 @@ pub enum FailoverObstacle {
     BrokersTooSlow,
 }
 
-/// Whether the nodes can commit records.
+/// Whether the nodes can commit audit records.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -162,7 +162,7 @@ pub struct NodeView {
     pub reaches_controller: Option<bool>,
     /// The digest of the policy in its own settings.
     pub policy: Option<Digest>,
-    /// Its newest record, according to its last message.
+    /// Its newest audit record, according to its last message.
     pub last_record: Option<RecordIndex>,
     /// The last record in its audit log. `None` if it has not reported one lately.
     pub stored_record: Option<RecordIndex>,
@@ -345,7 +345,7 @@ pub struct PlanView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditHead {
     pub index: RecordIndex,
-    /// `None` before the first record.
+    /// `None` before the first audit record.
     pub hash: Option<Digest>,
     pub at: LogTime,
 }

@@ -174,7 +174,7 @@ impl ChangeStatus {
     }
 }
 
-/// What a record says about a change. The record belongs to the change by its incident ID.
+/// What an audit record says about a change. The record belongs to the change by its incident ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeRecord {

@@ -1,4 +1,4 @@
-//! Splits records that are too large for one Raft entry into chunks, and joins them again.
+//! Splits audit records that are too large for one Raft entry into chunks, and joins them again.
 //!
 //! A record of at most [`ENTRY_BYTES_MAX`] bytes is one entry that contains its canonical JSON, so
 //! it begins with `{`. A longer record becomes several entries. Each contains the byte 0x01, the

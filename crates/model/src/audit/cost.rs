@@ -8,7 +8,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::record::{Body, Record};
+use super::record::{AuditRecord, Body};
 use super::write_outage::{Unseen, WriteOutage, WriteStop};
 use crate::basics::ids::{BrokerId, NodeId};
 use crate::basics::time::{LogTime, Millis, OptionalMillis, millis};
@@ -56,7 +56,7 @@ impl Cost {
     }
 }
 
-/// Adds up the [`Cost`] of one failure from the records of its incident.
+/// Adds up the [`Cost`] of one failure from the audit records of its incident.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CostMeter {
     /// The first precise diagnosis. A broker that starts again can look like another failure.
@@ -94,8 +94,8 @@ pub struct CostMeter {
 }
 
 impl CostMeter {
-    /// Takes the next record of the incident. A new failure starts from zero.
-    pub fn note(&mut self, record: &Record) {
+    /// Takes the next audit record of the incident. A new failure starts from zero.
+    pub fn note(&mut self, record: &AuditRecord) {
         let at = record.at;
         match &record.body {
             Body::IncidentOpened(finding) | Body::FailedAgain(finding) => {
@@ -189,7 +189,8 @@ impl CostMeter {
             return None;
         }
 
-        // Kafka shrinks the ISR after `replica.lag.time.max.ms`, which the records do not have.
+        // Kafka shrinks the ISR after `replica.lag.time.max.ms`, which the audit records do not
+        // have.
         let failure = BrokerFailure::from_finding(self.kind?)?;
         let smaller_isr_helps = match failure {
             BrokerFailure::FollowersCutOff => !self.needs_followers,
@@ -385,10 +386,10 @@ pub fn silence_before(decision: &Decision) -> Duration {
 
 impl WriteOutage {
     /// Returns for how long any partition was blocked between two times, in milliseconds since 1970
-    /// UTC. Outages that overlap count once. The records come oldest first. `None` if they show no
-    /// outage in that period.
+    /// UTC. Outages that overlap count once. The audit records come oldest first. `None` if they
+    /// show no outage in that period.
     pub fn total<'a>(
-        records: impl IntoIterator<Item = &'a Record>,
+        records: impl IntoIterator<Item = &'a AuditRecord>,
         from_ms: u64,
         to_ms: u64,
     ) -> Option<WriteStop> {

@@ -1,4 +1,4 @@
-//! Records: the entries of the audit log. Tanist answers `why` questions from them alone.
+//! Audit records: the entries of the audit log. Tanist answers `why` questions from them alone.
 
 mod format;
 mod leader_fitness;
@@ -35,7 +35,7 @@ pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
 
 /// One entry of the audit log, which is replicated and hash-chained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Record {
+pub struct AuditRecord {
     pub version: u16,
     pub at: LogTime,
     /// The writer's wall clock, in milliseconds since 1970 UTC. Only for display.

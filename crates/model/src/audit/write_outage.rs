@@ -11,14 +11,14 @@ use crate::basics::time::{Millis, OptionalMillis, millis};
 
 /// An unbroken time in which at least one partition was blocked, as Tanist's leader has seen it.
 ///
-/// It is recorded in the incident of each broker that has a part in it, or in none. A record of an
-/// outage that goes on is replaced by the next one of the same incident.
+/// It is recorded in the incident of each broker that has a part in it, or in none. An audit record
+/// of an outage that goes on is replaced by the next one of the same incident.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WriteOutage {
-    /// Until its end, or until this record.
+    /// Until its end, or until this audit record.
     #[serde(with = "Millis", rename = "lasted_ms")]
     pub lasted: Duration,
-    /// From its end until this record. `None` while it goes on.
+    /// From its end until this audit record. `None` while it goes on.
     #[serde(with = "OptionalMillis", rename = "ended_ago_ms")]
     pub ended_ago: Option<Duration>,
     /// The most partitions that were blocked at once.
@@ -61,8 +61,8 @@ impl WriteOutage {
         }
     }
 
-    /// Returns its beginning and its end so far, given the time of its record. All are milliseconds
-    /// since 1970 UTC.
+    /// Returns its beginning and its end so far, given the time of its audit record. All are
+    /// milliseconds since 1970 UTC.
     pub fn span_ms(&self, recorded_ms: u64) -> (u64, u64) {
         let end = recorded_ms.saturating_sub(self.ended_ago.map_or(0, millis));
         (end.saturating_sub(millis(self.lasted)), end)
@@ -84,7 +84,7 @@ pub enum WriteStop {
     /// Tanist has not seen the whole time.
     #[serde(with = "Millis")]
     AtLeast(Duration),
-    /// The newest record shows no end.
+    /// The newest audit record shows no end.
     #[serde(with = "Millis")]
     Ongoing(Duration),
     Unknown,
@@ -99,7 +99,7 @@ impl WriteStop {
         }
     }
 
-    /// Returns the part of the time that the records show.
+    /// Returns the part of the time that the audit records show.
     pub fn recorded(self) -> Duration {
         match self {
             Self::Lasted(time) | Self::About(time) | Self::AtLeast(time) | Self::Ongoing(time) => {

@@ -25,8 +25,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
 
-/// The deepest nesting of arrays and objects. Records need about ten levels, and a recursive parser
-/// can handle this depth.
+/// The deepest nesting of arrays and objects. Audit records need about ten levels, and a recursive
+/// parser can handle this depth.
 pub const DEPTH_MAX: usize = 32;
 
 /// A value cannot be written as canonical JSON, or bytes are not canonical JSON.

@@ -22,7 +22,7 @@ macro_rules! impl_minus {
 
 impl_minus!(u8, u16, u32, u64, usize, std::time::Duration);
 
-/// Converts a number of things for records and answers, which use 32 bits.
+/// Converts a number of things for audit records and answers, which use 32 bits.
 pub fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }

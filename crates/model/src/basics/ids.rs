@@ -96,8 +96,8 @@ number_id!(
     "a term"
 );
 number_id!(
-    /// An index in the Raft log of the Tanist nodes. Not every entry is a record, so the indexes of
-    /// records have gaps.
+    /// An index in the Raft log of the Tanist nodes. Not every entry is an audit record, so the
+    /// indexes of records have gaps.
     RaftIndex(u64),
     "",
     "an index of the log"
@@ -110,7 +110,7 @@ number_id!(
 );
 number_id!(
     /// An incident, or a change that somebody requested. The number is the index of its first
-    /// record.
+    /// audit record.
     IncidentId(u64),
     "inc-",
     "an incident"
@@ -162,7 +162,7 @@ pub struct Person(pub String);
 
 /// Who has asked for a plan or a change. Some of Tanist's own requests need no approval.
 ///
-/// Records and the API show it as a name. No person can have Tanist's
+/// Audit records and the API show it as a name. No person can have Tanist's
 /// ([`crate::settings::people::is_valid_name`]).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Actor {
@@ -323,7 +323,7 @@ impl FromStr for Digest {
 serde_as_text!(TopicId, PartitionId, Digest);
 
 /// The ID of a change, such as `chg-31`. Changes and incidents share their numbers: the index of
-/// the first record.
+/// the first audit record.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -45,7 +45,7 @@ macro_rules! serde_as_text {
 
 pub(crate) use {schema_as, serde_as_text};
 
-/// Tells serde to leave out a field that has its default value, which keeps records small.
+/// Tells serde to leave out a field that has its default value, which keeps audit records small.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

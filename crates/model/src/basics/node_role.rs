@@ -5,7 +5,7 @@ use super::ids::{NodeId, Term};
 /// Whether this node leads the trio, follows a leader or knows none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeRole {
-    /// This node leads and has applied all records of earlier terms.
+    /// This node leads and has applied all audit records of earlier terms.
     Leader(Term),
     Follower {
         leader: NodeId,

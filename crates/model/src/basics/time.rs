@@ -35,8 +35,8 @@ impl Timestamp {
 
 /// Log time in milliseconds, which decides when something expires.
 ///
-/// The leader writes it into each record: the last record's time plus the time that has passed
-/// since. It never goes back.
+/// The leader writes it into each audit record: the last record's time plus the time that has
+/// passed since. It never goes back.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -61,7 +61,7 @@ impl fmt::Display for LogTime {
     }
 }
 
-/// Rounds down to whole milliseconds, the precision of records.
+/// Rounds down to whole milliseconds, the precision of audit records.
 pub fn truncate_to_ms(span: Duration) -> Duration {
     Duration::from_millis(millis(span))
 }

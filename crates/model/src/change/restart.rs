@@ -39,11 +39,12 @@ pub struct Restart {
     pub options: RestartOptions,
     pub status: RestartStatus,
     pub processes: BTreeMap<KafkaProcess, RestartPhase>,
-    /// The newest record about this restart. A step counts only if its sender has seen this record.
+    /// The newest audit record about this restart. A step counts only if its sender has seen this
+    /// record.
     pub last_record: RecordIndex,
     pub last_record_at: LogTime,
-    /// When it began and when its newest record was written, in milliseconds since 1970 UTC. Only
-    /// for display.
+    /// When it began and when its newest audit record was written, in milliseconds since 1970 UTC.
+    /// Only for display.
     pub began_wall_ms: u64,
     pub last_record_wall_ms: u64,
 }
@@ -137,7 +138,7 @@ pub enum RestartCommand {
         options: RestartOptions,
     },
     Cancel,
-    /// Records a step, if `seen` is still the newest record about the restart.
+    /// Records a step, if `seen` is still the newest audit record about the restart.
     Advance {
         seen: RecordIndex,
         step: RestartStep,
@@ -161,7 +162,7 @@ pub enum RestartStep {
     Finish,
 }
 
-/// What a record says about a restart.
+/// What an audit record says about a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartEvent {

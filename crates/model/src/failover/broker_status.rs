@@ -1,4 +1,4 @@
-//! What Tanist remembers about each broker. All nodes derive it from the committed records.
+//! What Tanist remembers about each broker. All nodes derive it from the committed audit records.
 //!
 //! Some failures show only while a broker leads, so their failover removes all signs of them. An
 //! incident tells people the story of a failure, but decisions read this status.

@@ -55,9 +55,9 @@ impl Decision {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DecidedAction {
-    /// The plan runs after this record is committed.
+    /// The plan runs after this audit record is committed.
     Act {
-        /// How long after the proposal of this record the first step may be sent.
+        /// How long after the proposal of this audit record the first step may be sent.
         #[serde(with = "Millis", rename = "valid_for_ms")]
         valid_for: Duration,
         /// After a failover, other brokers are preferred as new leaders until then.

@@ -410,7 +410,7 @@ pub struct LogEndOffset {
 
 schema_as!((Offset, Option<LeaderEpoch>): LogEndOffset);
 
-/// Written as `[offset, leader epoch]`, because a record can contain thousands of these.
+/// Written as `[offset, leader epoch]`, because an audit record can contain thousands of these.
 impl Serialize for LogEndOffset {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.offset, self.leader_epoch).serialize(serializer)

@@ -139,7 +139,7 @@ impl Snapshot {
             return &[];
         };
 
-        // The state forgets old outages only with the next record.
+        // The state forgets old outages only with the next audit record.
         let began = &status.earlier_outages;
         let too_old =
             began.partition_point(|at| self.taken_at.since(*at) >= EARLIER_OUTAGES_KEPT_FOR);

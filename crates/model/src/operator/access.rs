@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::{NodeId, Person};
 use crate::settings::people::UserRole;
 
-/// How many different refusals a record lists for strangers, and how many for people with a name.
-/// The limits are separate, so that a flood of strangers cannot hide what a known person has tried.
+/// How many different refusals an audit record lists for strangers, and how many for people with a
+/// name. The limits are separate, so that a flood of strangers cannot hide what a known person has
+/// tried.
 const LISTED_REFUSALS_MAX: usize = 8;
 
 /// How a request has reached Tanist. The node finds this out itself, and no client can set it.
@@ -126,7 +127,7 @@ impl Refusals {
     }
 }
 
-/// The refusals of one record.
+/// The refusals of one audit record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RefusalBatch {
     /// The node's wall clock at the end of the period. It also tells the node's batches apart.

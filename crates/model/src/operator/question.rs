@@ -34,7 +34,7 @@ pub struct WhyQuestion {
     pub detail: Detail,
 }
 
-/// Whether the answer also shows votes, steps, scores and records.
+/// Whether the answer also shows votes, steps, scores and audit records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Detail {
     #[default]

@@ -72,7 +72,7 @@ pub enum RequestBody {
         digest: DigestPrefix,
         reason: Reason,
     },
-    /// Returns the newest records that match, oldest first.
+    /// Returns the newest audit records that match, oldest first.
     AuditList(Box<AuditSearch>),
     AuditShow {
         index: RecordIndex,
@@ -85,7 +85,7 @@ pub enum RequestBody {
     },
     AuditExport {
         from: RecordIndex,
-        /// Whether the page begins with a header although `from` is not the first record.
+        /// Whether the page begins with a header although `from` is not the first audit record.
         #[serde(default)]
         with_header: bool,
     },
@@ -116,7 +116,7 @@ pub enum RequestBody {
         #[serde(default)]
         anonymous: bool,
     },
-    /// Makes the decisions of an incident again from their records. This changes nothing.
+    /// Makes the decisions of an incident again from their audit records. This changes nothing.
     Replay(Replay),
     /// Returns sizes and free space, with a forecast for this traffic.
     Capacity(Traffic),

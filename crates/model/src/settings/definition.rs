@@ -195,7 +195,7 @@ impl SettingValue for Duration {
         let span = written
             .as_str()
             .and_then(|text| humantime::parse_duration(text).ok());
-        // Records store whole milliseconds. A finer value would change when it is read back.
+        // Audit records store whole milliseconds. A finer value would change when it is read back.
         span.filter(|span| span.subsec_nanos() % 1_000_000 == 0)
             .ok_or_else(|| "expected a time in whole milliseconds, with its unit".to_owned())
     }
@@ -272,8 +272,8 @@ impl SettingValue for Permille {
 /// - `as "tls.cert"` after the name sets a different name for the settings file.
 /// - Instead of a default, a setting can have `required EXAMPLE` or, if its type is an `Option`,
 ///   `optional EXAMPLE`.
-/// - `#[serde(...)]` below the help text sets the name and the format in records. Add the unit to
-///   the name.
+/// - `#[serde(...)]` below the help text sets the name and the format in audit records. Add the
+///   unit to the name.
 /// - A secret stands in a file of its own. The setting contains only the path:
 ///   `key_file: Option<PathBuf>`.
 #[macro_export]

@@ -17,8 +17,8 @@ pub const DIGEST_PREFIX: &str = "sha256:";
 /// The longest name of a person.
 pub const NAME_CHARS_MAX: usize = 128;
 
-/// Returns whether a person can have this name. Tanist's own name is taken, because records show
-/// both as names.
+/// Returns whether a person can have this name. Tanist's own name is taken, because audit records
+/// show both as names.
 pub fn is_valid_name(name: &str) -> bool {
     (1..=NAME_CHARS_MAX).contains(&name.chars().count())
         && !name.chars().any(char::is_control)

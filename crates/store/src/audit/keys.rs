@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::layout::IndexKeys;
 use tanist_model::audit::change::ChangeRecord;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::decision::Decision;
@@ -17,7 +17,7 @@ use tanist_model::failover::plan::{Action, Move, Origin, Plan};
 impl IndexKeys {
     /// Derives the keys from a record. If it opens an incident or a change, `index` becomes that
     /// ID.
-    pub fn from_record(index: RecordIndex, record: &Record) -> Self {
+    pub fn from_record(index: RecordIndex, record: &AuditRecord) -> Self {
         let mut mentioned = MentionedIds::default();
         mentioned.add_body(&record.body);
         // An incident has the index of its first record as ID.
@@ -158,11 +158,11 @@ mod tests {
     use tanist_model::basics::time::LogTime;
     use tanist_model::failover::plan::{Step, StepCondition};
 
-    fn record(incident: Option<IncidentId>, body: Body) -> Record {
+    fn record(incident: Option<IncidentId>, body: Body) -> AuditRecord {
         let by = NodeId(1);
         let term = Term(2);
         let policy = Digest([3; 32]);
-        Record {
+        AuditRecord {
             version: RECORD_VERSION,
             at: LogTime(4),
             wall_ms: 5,

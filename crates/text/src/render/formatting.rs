@@ -8,7 +8,7 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 use jiff::Timestamp;
 
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{PartitionId, TopicId};
 use tanist_model::basics::input::Reason;
 use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, PartitionSet};
@@ -336,8 +336,8 @@ impl TopicNames {
         }
     }
 
-    /// Returns the topic names that decisions contain. Later records count.
-    pub(super) fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
+    /// Returns the topic names that decisions contain. Later audit records count.
+    pub(super) fn from_records<'a>(records: impl IntoIterator<Item = &'a AuditRecord>) -> Self {
         let mut all = Self::from_map(&BTreeMap::new());
         for record in records {
             if let Body::Decided(decision) = &record.body {

@@ -15,7 +15,7 @@ use tanist_model::answer::incident::{
     IncidentReport, IncidentResponse, IncidentsView, PresentLeaders, summarize,
 };
 use tanist_model::answer::response::{AnswerFound, Explanation, OperatorResponse};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::finding::Finding;
@@ -371,7 +371,7 @@ fn why_calculates_with_the_session_timeout_of_the_cluster() {
 }
 
 /// Sums up the failures of inc-4, newest first.
-fn reports(records: &[Record]) -> Vec<IncidentReport> {
+fn reports(records: &[AuditRecord]) -> Vec<IncidentReport> {
     let records: Vec<_> = (4..).map(RecordIndex).zip(records).collect();
     let failures = summarize(
         IncidentId(4),
@@ -384,9 +384,9 @@ fn reports(records: &[Record]) -> Vec<IncidentReport> {
 
 #[test]
 fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
-    let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
+    let mut records: Vec<AuditRecord> = history().into_iter().map(|(_, record)| record).collect();
     records.retain(|record| record.incident == Some(IncidentId(4)));
-    let report = |records: &[Record]| reports(records).remove(0);
+    let report = |records: &[AuditRecord]| reports(records).remove(0);
     assert!(matches!(
         report(&records).response,
         IncidentResponse::MovedLeadership { .. }
@@ -413,7 +413,7 @@ fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
 
 #[test]
 fn each_failure_of_an_incident_has_its_own_report() {
-    let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
+    let mut records: Vec<AuditRecord> = history().into_iter().map(|(_, record)| record).collect();
     records.retain(|record| record.incident == Some(IncidentId(4)));
     records.retain(|record| !matches!(record.body, Body::IncidentClosed { .. }));
     let mut again = records[0].clone();
@@ -547,7 +547,7 @@ fn why_about_an_unknown_subject_finds_no_record() {
 }
 
 /// Returns the audit log with a failback after the first incident.
-fn with_failback() -> Vec<(RecordIndex, Record)> {
+fn with_failback() -> Vec<(RecordIndex, AuditRecord)> {
     let mut records = history();
     let (_, mut back) = records[4].clone();
     let Body::Decided(decision) = &mut back.body else {
@@ -614,7 +614,7 @@ fn why_claims_nothing_about_records_that_were_not_read() {
 }
 
 /// Answers a question from a whole audit log, for a cluster with Kafka's default settings.
-fn why(question: &str, records: &[(RecordIndex, Record)]) -> Explanation {
+fn why(question: &str, records: &[(RecordIndex, AuditRecord)]) -> Explanation {
     super::why(
         &question.parse().unwrap(),
         records,

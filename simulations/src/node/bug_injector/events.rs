@@ -18,7 +18,7 @@ use super::BugInjector;
 /// Number of events after which a node gets no new metadata.
 const STALE_METADATA_AFTER_EVENTS: u64 = 500;
 
-/// A node skips every ninth record.
+/// A node skips every ninth audit record.
 const SKIP_EVERY_RECORDS: u64 = 9;
 
 impl BugInjector {

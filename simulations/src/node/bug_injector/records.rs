@@ -1,4 +1,4 @@
-//! Changes the records that a leader proposes.
+//! Changes the audit records that a leader proposes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::injected_bug::InjectedBug;
 use tanist_failover::plan::plan_digest;
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::chunk::{Assembler, to_entries};
-use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::audit::record::{AuditRecord, Body, Resolution};
 use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::LogTime;
@@ -27,7 +27,7 @@ const REOPENED_TIMES: usize = 80;
 /// Cool-down in forced decisions.
 const COOL_DOWN: Duration = Duration::from_secs(300);
 
-pub(super) fn decode(entries: &[Vec<u8>]) -> Vec<Record> {
+pub(super) fn decode(entries: &[Vec<u8>]) -> Vec<AuditRecord> {
     let mut assembler = Assembler::default();
     let whole = entries
         .iter()
@@ -37,13 +37,13 @@ pub(super) fn decode(entries: &[Vec<u8>]) -> Vec<Record> {
         .collect()
 }
 
-pub(super) fn encode(record: &Record) -> Option<Vec<Vec<u8>>> {
+pub(super) fn encode(record: &AuditRecord) -> Option<Vec<Vec<u8>>> {
     to_entries(to_canonical_bytes(record).ok()?).ok()
 }
 
 /// Returns the changed records, or `None` if this bug changes no records.
-pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Vec<Vec<u8>>> {
-    let rewrites: fn(&mut Record) = match bug {
+pub(super) fn alter_records(bug: InjectedBug, records: Vec<AuditRecord>) -> Option<Vec<Vec<u8>>> {
+    let rewrites: fn(&mut AuditRecord) = match bug {
         InjectedBug::ObserveModeActs => {
             |record| force_act(record, |verdict| matches!(verdict, DecidedAction::WouldAct))
         }
@@ -73,7 +73,7 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
     all.iter_mut().for_each(rewrites);
     if bug == InjectedBug::ReopensIncidents {
         // Append the copies, because records refer to others in the batch by position.
-        let opened: Vec<Record> = all
+        let opened: Vec<AuditRecord> = all
             .iter()
             .filter(|record| matches!(record.body, Body::IncidentOpened(_)))
             .cloned()
@@ -96,7 +96,7 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
         .map(|entries| entries.into_iter().flatten().collect())
 }
 
-fn is_recovery(record: &Record) -> bool {
+fn is_recovery(record: &AuditRecord) -> bool {
     matches!(
         record.body,
         Body::BrokerChanged {
@@ -107,7 +107,7 @@ fn is_recovery(record: &Record) -> bool {
 }
 
 /// Changes a decision into one that acts.
-fn force_act(record: &mut Record, from: fn(&DecidedAction) -> bool) {
+fn force_act(record: &mut AuditRecord, from: fn(&DecidedAction) -> bool) {
     let Body::Decided(decision) = &mut record.body else {
         return;
     };
@@ -120,7 +120,7 @@ fn force_act(record: &mut Record, from: fn(&DecidedAction) -> bool) {
     }
 }
 
-fn choose_other_replica(record: &mut Record) {
+fn choose_other_replica(record: &mut AuditRecord) {
     let Body::Decided(decision) = &mut record.body else {
         return;
     };
@@ -183,7 +183,7 @@ fn swap_target(one: &mut Move, not: BrokerId, snapshot: &Snapshot) {
     }
 }
 
-fn close_before_failback(record: &mut Record) {
+fn close_before_failback(record: &mut AuditRecord) {
     let Body::Decided(decision) = &record.body else {
         return;
     };
@@ -197,13 +197,13 @@ fn close_before_failback(record: &mut Record) {
     }
 }
 
-fn shorten_outage(record: &mut Record) {
+fn shorten_outage(record: &mut AuditRecord) {
     if let Body::WriteOutage(outage) = &mut record.body {
         outage.lasted = Duration::ZERO;
     }
 }
 
-fn drop_verification(record: &mut Record) {
+fn drop_verification(record: &mut AuditRecord) {
     if let Body::Outcome(outcome) = &mut record.body {
         outcome
             .timeline
@@ -212,7 +212,7 @@ fn drop_verification(record: &mut Record) {
 }
 
 /// Removes a replica of each partition from the plan of a change.
-fn drop_replicas(record: &mut Record) {
+fn drop_replicas(record: &mut AuditRecord) {
     let Body::Change(ChangeRecord::Requested { plan, .. }) = &mut record.body else {
         return;
     };

@@ -152,8 +152,8 @@ impl HistoryReader {
             .collect())
     }
 
-    /// Returns the alerts about lost records, and all records of recoveries. They belong to no
-    /// incident of a broker, but count for its losses.
+    /// Returns the alerts about lost records, and all audit records of recoveries. They belong to
+    /// no incident of a broker, but count for its losses.
     async fn records_about_losses(
         &self,
         scanned: &[AuditEntry],

@@ -13,7 +13,7 @@ use tanist_consensus::RecoveredState;
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 
 use tanist_model::answer::status::{IncidentState, IncidentView, PlanState};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{IncidentId, Person, RaftIndex, RequestId};
 use tanist_model::basics::input::DigestPrefix;
 use tanist_model::failover::decision::{DecidedAction, Inaction};
@@ -36,11 +36,11 @@ struct TestNode {
 }
 
 impl TestNode {
-    async fn with(records: &[Record]) -> Self {
+    async fn with(records: &[AuditRecord]) -> Self {
         Self::with_links(records, BTreeMap::new()).await
     }
 
-    async fn with_links(records: &[Record], addresses: BTreeMap<NodeId, String>) -> Self {
+    async fn with_links(records: &[AuditRecord], addresses: BTreeMap<NodeId, String>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let started = start_consensus(folder.path(), ME.0, 3, links(ME.0, addresses).await);
         let (store, _created) = store(folder.path(), ME.0, ChainHead::GENESIS).await;
@@ -99,7 +99,7 @@ impl TestNode {
     }
 }
 
-fn five_records() -> Vec<Record> {
+fn five_records() -> Vec<AuditRecord> {
     (0..5).map(|n| record(n, Body::LeaderElected)).collect()
 }
 
@@ -283,14 +283,14 @@ async fn unknown_record_is_reported_with_last_index() {
 }
 
 /// Returns records without relevant content, one per second.
-fn filler(from_ms: u64, records: u64) -> Vec<Record> {
+fn filler(from_ms: u64, records: u64) -> Vec<AuditRecord> {
     (0..records)
         .map(|n| record(from_ms + 1000 * n, Body::LeaderElected))
         .collect()
 }
 
 /// A decision with a plan for partition `orders-7` in inc-2.
-fn decision(wall_ms: u64, verdict: DecidedAction) -> Record {
+fn decision(wall_ms: u64, verdict: DecidedAction) -> AuditRecord {
     let (index, mut record) = tanist_model::fixture::history().swap_remove(4);
     assert_eq!(index, RecordIndex(5));
     let Body::Decided(decision) = &mut record.body else {
@@ -301,7 +301,7 @@ fn decision(wall_ms: u64, verdict: DecidedAction) -> Record {
     }
 
     decision.verdict = verdict;
-    Record {
+    AuditRecord {
         wall_ms,
         incident: Some(IncidentId(2)),
         ..record
@@ -488,7 +488,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Record N is from N o'clock. Record 1 has expired, record 2 is a pause, and record 4 is lost.
 async fn node_with_gaps() -> TestNode {
-    let mut records: Vec<Record> = (1..=6)
+    let mut records: Vec<AuditRecord> = (1..=6)
         .map(|hour| record(hour * HOUR_MS, Body::LeaderElected))
         .collect();
     records[1].body = Body::Paused {
@@ -534,7 +534,7 @@ async fn clock_that_was_set_back_hides_no_earlier_incident() {
         .into_iter()
         .find(|(_, record)| matches!(record.body, Body::IncidentOpened(_)))
         .unwrap();
-    let records = [(1, 5), (2, 3)].map(|(id, hour)| Record {
+    let records = [(1, 5), (2, 3)].map(|(id, hour)| AuditRecord {
         wall_ms: hour * HOUR_MS,
         incident: Some(IncidentId(id)),
         ..opening.clone()

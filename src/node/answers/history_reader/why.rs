@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::scan_back::{BodyKind, Pattern, ScanUntil};
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{IncidentId, PartitionId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::kafka::metadata::ClusterMetadata;
@@ -31,7 +31,7 @@ const STATE_RECORD_KINDS: [BodyKind; 7] = [
     BodyKind::IncidentClosed,
 ];
 
-type RecordsByIndex = BTreeMap<RecordIndex, Record>;
+type RecordsByIndex = BTreeMap<RecordIndex, AuditRecord>;
 
 impl HistoryReader {
     pub(super) async fn why(
@@ -111,7 +111,7 @@ impl HistoryReader {
             }
         }
 
-        let records: Vec<(RecordIndex, Record)> = found.into_iter().collect();
+        let records: Vec<(RecordIndex, AuditRecord)> = found.into_iter().collect();
         let mut explanation = render::why(question, &records, read_from, metadata, session_timeout);
 
         // If nothing was found, the answer can be in any gap.
@@ -273,7 +273,7 @@ fn recent_records(filter: RecordFilter) -> AuditQuery {
 
 fn topics_named<'a>(
     name: &str,
-    records: impl Iterator<Item = &'a Record>,
+    records: impl Iterator<Item = &'a AuditRecord>,
 ) -> BTreeSet<tanist_model::basics::ids::TopicId> {
     let named = records.filter_map(|record| {
         let Body::Decided(decision) = &record.body else {

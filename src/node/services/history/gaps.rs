@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::History;
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_platform::clock;
@@ -114,7 +114,7 @@ impl History {
 }
 
 fn is_older(record: &[u8], age: Duration) -> bool {
-    from_canonical_bytes::<Record>(record).is_ok_and(|record| {
+    from_canonical_bytes::<AuditRecord>(record).is_ok_and(|record| {
         Duration::from_millis(clock::wall_ms().saturating_sub(record.wall_ms)) > age
     })
 }

@@ -7,7 +7,7 @@ use super::response::response;
 use super::summary::{IndexedRecord, last_failure};
 use super::{IncidentResponse, Losses, Replacement, Successor, Takeovers};
 use crate::answer::replication::PartitionView;
-use crate::audit::record::{Body, Record, finding_of};
+use crate::audit::record::{AuditRecord, Body, finding_of};
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, TopicId};
 use crate::change::recovery::{PartitionRecovery, RecoveryLoss};
 use crate::failover::decision::Decision;
@@ -80,7 +80,7 @@ pub struct FailedSuccessor {
     pub response: IncidentResponse,
 }
 
-/// The last failure of an incident, as far as its own records tell it.
+/// The last failure of an incident, as far as its own audit records tell it.
 pub(super) struct Failure<'a> {
     pub(super) id: IncidentId,
     pub(super) broker: BrokerId,
@@ -89,14 +89,14 @@ pub(super) struct Failure<'a> {
     pub(super) response: &'a IncidentResponse,
 }
 
-/// Reads all records from the beginning of the incident to its end.
+/// Reads all audit records from the beginning of the incident to its end.
 pub(super) fn follow(
     failure: &Failure<'_>,
     records: &[IndexedRecord<'_>],
     present: PresentLeaders<'_>,
 ) -> (Leaders, Losses) {
     let broker = failure.broker;
-    let is_own = |record: &Record| record.incident == Some(failure.id);
+    let is_own = |record: &AuditRecord| record.incident == Some(failure.id);
     let mut history = History::default();
     let mut plans = BTreeMap::new();
     for &(_, record) in records.iter().skip_while(|(_, record)| !is_own(record)) {
@@ -212,7 +212,7 @@ impl<'a> History<'a> {
         by_others.retain(|id, _| !takeovers.chosen.contains_key(id));
     }
 
-    fn note_other_incident(&mut self, record: &Record) {
+    fn note_other_incident(&mut self, record: &AuditRecord) {
         if let Some(incident) = record.incident
             && let Some(finding) = finding_of(&record.body)
             && finding.kind.needs_failover()
@@ -230,7 +230,7 @@ impl<'a> History<'a> {
         let leaders = &mut self.leaders;
         let failed = Some(failure.broker);
         if failure.is_open {
-            // This node can have the record of a failover before it has the metadata.
+            // This node can have the audit record of a failover before it has the metadata.
             let mut elected = leaders.takeovers.last_elected.iter();
             if elected.any(|(id, last)| Some(*last) != failed && now.get(id) == Some(&failed)) {
                 return;
@@ -281,7 +281,7 @@ impl<'a> History<'a> {
         for (&incident, &broker) in &self.failed {
             if successors.contains(&broker) {
                 let own = last_failure(incident, records);
-                let own: Vec<&Record> = own.into_iter().map(|(_, record)| record).collect();
+                let own: Vec<&AuditRecord> = own.into_iter().map(|(_, record)| record).collect();
                 failed.push(FailedSuccessor {
                     incident,
                     broker,
@@ -296,7 +296,7 @@ impl<'a> History<'a> {
         let leaders = &self.leaders;
         let was_replaced = leaders.has_led_nothing && !leaders.led.is_empty();
 
-        // The plan can belong to another incident, whose records were not read.
+        // The plan can belong to another incident, whose audit records were not read.
         let has_elected = !leaders.takeovers.chosen.is_empty() || !response.successors().is_empty();
         let replacement = if has_elected {
             Replacement::ByTanist

@@ -1,9 +1,10 @@
-//! What Tanist and people did about one failure. All functions take its records, oldest first.
+//! What Tanist and people did about one failure. All functions take its audit records, oldest
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{IncidentResponse, Intervention, InterventionKind};
-use crate::audit::record::{Body, Record};
+use crate::audit::record::{AuditRecord, Body};
 use crate::basics::ids::BrokerId;
 use crate::basics::input::Reason;
 use crate::basics::time::millis;
@@ -14,7 +15,7 @@ use crate::failover::plan::{Origin, Plan};
 
 /// Returns the plans that were made because of a failure, each with its outcome if there is one.
 pub(super) fn failover_plans<'a>(
-    records: &[&'a Record],
+    records: &[&'a AuditRecord],
 ) -> Vec<(&'a Decision, Option<&'a Outcome>)> {
     let mut plans: Vec<(&Decision, Option<&Outcome>)> = Vec::new();
     for &record in records {
@@ -40,9 +41,9 @@ fn is_failover(plan: &Plan) -> bool {
     matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
 }
 
-/// Returns the records up to the moment when Kafka has replaced the leaders, if Tanist had not done
-/// it before. What Tanist does later, for example after a pause, no longer helps clients.
-fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
+/// Returns the audit records up to the moment when Kafka has replaced the leaders, if Tanist had
+/// not done it before. What Tanist does later, for example after a pause, no longer helps clients.
+fn until_kafka_helped<'a, 'b>(records: &'a [&'b AuditRecord]) -> &'a [&'b AuditRecord] {
     let helped = records
         .iter()
         .position(|record| shows_leaders_replaced(record));
@@ -59,7 +60,7 @@ fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
 }
 
 /// Returns whether the only outage of a failure has ended when Kafka fenced the broker.
-pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&Record]) -> bool {
+pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&AuditRecord]) -> bool {
     // The decision and the end of the outage can come from two readings of the metadata.
     const APART_MAX_MS: u64 = 1_000;
 
@@ -81,7 +82,7 @@ pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&Record]) -> b
             .is_some_and(|decision| !decision.snapshot.metadata.is_active(broker))
 }
 
-pub(super) fn interventions(records: &[&Record]) -> Vec<Intervention> {
+pub(super) fn interventions(records: &[&AuditRecord]) -> Vec<Intervention> {
     let mut origins = BTreeMap::new();
     let mut found = Vec::new();
     for record in records {
@@ -125,7 +126,7 @@ pub(super) fn interventions(records: &[&Record]) -> Vec<Intervention> {
     found
 }
 
-fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {
+fn joint_failover<'a>(records: &[&'a AuditRecord]) -> Option<&'a JointFailover> {
     records.iter().find_map(|record| match &record.body {
         Body::FailedOverTogether(joint) => Some(joint),
         _ => None,
@@ -139,7 +140,7 @@ fn successors(decision: &Decision, outcome: &Outcome) -> BTreeSet<BrokerId> {
     }
 }
 
-pub(super) fn response(records: &[&Record]) -> IncidentResponse {
+pub(super) fn response(records: &[&AuditRecord]) -> IncidentResponse {
     let records = until_kafka_helped(records);
     if let Some(JointFailover { new_leaders, .. }) = joint_failover(records) {
         return IncidentResponse::MovedLeadership {
@@ -209,8 +210,8 @@ pub(super) fn response(records: &[&Record]) -> IncidentResponse {
         .unwrap_or(IncidentResponse::Unfinished)
 }
 
-/// Returns whether a record shows that the broker of its incident leads nothing any more.
-fn shows_leaders_replaced(record: &Record) -> bool {
+/// Returns whether an audit record shows that the broker of its incident leads nothing any more.
+fn shows_leaders_replaced(record: &AuditRecord) -> bool {
     let nothing_affected = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
     let Some(decision) = decision_of(&record.body) else {
         return false;

@@ -1,4 +1,4 @@
-//! Folds the records of an incident into one summary for each of its failures.
+//! Folds the audit records of an incident into one summary for each of its failures.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::response::{
 };
 use super::{IncidentEnd, IncidentReport, IncidentResponse};
 use crate::audit::cost::CostMeter;
-use crate::audit::record::{Body, Record, Resolution, finding_of};
+use crate::audit::record::{AuditRecord, Body, Resolution, finding_of};
 use crate::audit::write_outage::WriteStop;
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, RecordIndex};
 use crate::basics::time::millis;
@@ -21,9 +21,9 @@ use crate::failover::review::Review;
 use crate::failover::ruling::Objection;
 
 /// A record with its number in the audit log.
-pub type IndexedRecord<'a> = (RecordIndex, &'a Record);
+pub type IndexedRecord<'a> = (RecordIndex, &'a AuditRecord);
 
-/// All that the records say about one failure of an incident.
+/// All that the audit records say about one failure of an incident.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentSummary<'a> {
     /// The part that lists and JSON show.
@@ -40,7 +40,7 @@ pub struct IncidentSummary<'a> {
     pub failover: Option<(&'a Decision, Option<&'a Outcome>)>,
     pub leaders: Leaders,
     pub ongoing: Option<OngoingOutage>,
-    /// `None` if the incident has ended, or if the records show no obstacle.
+    /// `None` if the incident has ended, or if the audit records show no obstacle.
     pub waits_for: Option<Wait<'a>>,
     /// The language model's first review, and its first later doubt or else its newest review.
     pub reviews: Vec<(RecordIndex, &'a Review)>,
@@ -64,7 +64,7 @@ pub enum Wait<'a> {
 }
 
 /// Sums up each failure of an incident, newest first. A broker can fail again before its incident
-/// ends. Returns nothing if no record opens the incident.
+/// ends. Returns nothing if no audit record opens the incident.
 ///
 /// `records` come oldest first. They should include the others from that time, because plans of
 /// other incidents and recoveries can move the same partitions. `session_timeout` is Kafka's
@@ -103,7 +103,7 @@ impl<'a> IncidentSummary<'a> {
         session_timeout: Duration,
     ) -> Option<Self> {
         let indexed = last_failure(id, records);
-        let own: Vec<&Record> = indexed.iter().map(|(_, record)| *record).collect();
+        let own: Vec<&AuditRecord> = indexed.iter().map(|(_, record)| *record).collect();
         let &(index, first) = indexed.first()?;
         let opened = finding_of(&first.body)?;
 
@@ -113,7 +113,8 @@ impl<'a> IncidentSummary<'a> {
         }
         let kind = meter.kind().unwrap_or(opened.kind);
 
-        // A failover must first wait for another controller, and no record shows for how long.
+        // A failover must first wait for another controller, and no audit record shows for how
+        // long.
         let mut cost = meter.cost(session_timeout);
         if let Some(cost) = &mut cost
             && was_active_controller(opened.broker, &own)
@@ -130,8 +131,8 @@ impl<'a> IncidentSummary<'a> {
         });
         let response = response(&own);
 
-        // If Tanist has left partitions to Kafka, the records show what Kafka's failover took.
-        // A calculation beside that would be a second figure for the same thing.
+        // If Tanist has left partitions to Kafka, the audit records show what Kafka's failover
+        // took. A calculation beside that would be a second figure for the same thing.
         if let Some(cost) = &mut cost
             && matches!(response, IncidentResponse::MovedLeadership { .. })
             && matches!(cost.kafka_alone, Some(Outage::About(_)))
@@ -205,7 +206,7 @@ impl<'a> IncidentSummary<'a> {
     }
 }
 
-/// Returns the records of an incident from the beginning of its last failure on.
+/// Returns the audit records of an incident from the beginning of its last failure on.
 pub(super) fn last_failure<'a>(
     id: IncidentId,
     records: &[IndexedRecord<'a>],
@@ -219,12 +220,12 @@ pub(super) fn last_failure<'a>(
 }
 
 /// Returns whether a broker was also Kafka's active controller. It has the same ID in both roles.
-fn was_active_controller(broker: BrokerId, records: &[&Record]) -> bool {
+fn was_active_controller(broker: BrokerId, records: &[&AuditRecord]) -> bool {
     let first = records.iter().find_map(|record| decision_of(&record.body));
     first.is_some_and(|decision| decision.snapshot.controller == Some(ControllerId(broker.0)))
 }
 
-fn opens_failure(id: IncidentId, record: &Record) -> bool {
+fn opens_failure(id: IncidentId, record: &AuditRecord) -> bool {
     record.incident == Some(id)
         && matches!(record.body, Body::IncidentOpened(_) | Body::FailedAgain(_))
 }
@@ -238,7 +239,7 @@ fn diagnosis<'a>(own: &[IndexedRecord<'a>]) -> Option<(RecordIndex, &'a Finding)
     findings.rfind(|(_, finding)| finding.kind != FindingKind::BrokerRecovering)
 }
 
-fn later_kind(first: FindingKind, own: &[&Record]) -> Option<FindingKind> {
+fn later_kind(first: FindingKind, own: &[&AuditRecord]) -> Option<FindingKind> {
     let latest = own.iter().rev().find_map(|record| match &record.body {
         Body::Decided(decision) => decision.finding.as_ref(),
         body => finding_of(body),
@@ -246,7 +247,7 @@ fn later_kind(first: FindingKind, own: &[&Record]) -> Option<FindingKind> {
     (first == FindingKind::SlowFollower && latest.kind != first).then_some(latest.kind)
 }
 
-fn ongoing_outage(writes: WriteStop, own: &[&Record]) -> Option<OngoingOutage> {
+fn ongoing_outage(writes: WriteStop, own: &[&AuditRecord]) -> Option<OngoingOutage> {
     let WriteStop::Ongoing(total) = writes else {
         return None;
     };
@@ -272,7 +273,7 @@ fn reviews<'a>(own: &[IndexedRecord<'a>]) -> Vec<(RecordIndex, &'a Review)> {
     first.into_iter().chain(doubt.or(all.next_back())).collect()
 }
 
-fn wait<'a>(own: &[&'a Record], records: &[IndexedRecord<'_>]) -> Option<Wait<'a>> {
+fn wait<'a>(own: &[&'a AuditRecord], records: &[IndexedRecord<'_>]) -> Option<Wait<'a>> {
     if let Some(decision) = pending_failback(own) {
         return Some(Wait::Approval(decision));
     }
@@ -302,8 +303,8 @@ fn wait<'a>(own: &[&'a Record], records: &[IndexedRecord<'_>]) -> Option<Wait<'a
 }
 
 /// Returns the failback or undo that waits for a person. Obstacles that were recorded after it can
-/// have ended without a record.
-fn pending_failback<'a>(own: &[&'a Record]) -> Option<&'a Decision> {
+/// have ended without an audit record.
+fn pending_failback<'a>(own: &[&'a AuditRecord]) -> Option<&'a Decision> {
     let mut pending: Option<&Decision> = None;
     for &record in own {
         match &record.body {
@@ -322,7 +323,7 @@ fn pending_failback<'a>(own: &[&'a Record]) -> Option<&'a Decision> {
 }
 
 /// Returns whether only another plan held a decision back, and has ended since. The decision before
-/// it then applies again, without a new record.
+/// it then applies again, without a new audit record.
 fn waited_for_ended_plan(decision: &Decision, records: &[IndexedRecord<'_>]) -> bool {
     let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict else {
         return false;

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::Record;
+use super::AuditRecord;
 
 /// The newest version of the record format. A node stops at a record that it cannot read.
 pub const RECORD_VERSION: u16 = 12;
@@ -38,7 +38,7 @@ pub struct NodeVersion {
 #[error("it does not fit record format {0}: upgrade all nodes")]
 pub struct NotInFormat(pub u16);
 
-impl Record {
+impl AuditRecord {
     /// Leaves out the fields that are newer than `self.version`.
     ///
     /// A node stops at a field that it does not know. Without this step, the first upgraded leader

@@ -21,7 +21,7 @@ pub struct FullDisk<'a> {
 }
 
 impl FullDisk<'_> {
-    /// Rounds down, because each new text of an alert is a record and a notification.
+    /// Rounds down, because each new text of an alert is an audit record and a notification.
     fn text(self) -> String {
         format!(
             "{} was at least {} % full",

@@ -730,7 +730,7 @@ fn isolation_text(
 }
 
 /// Says what the end of a leader without followers would cost. The number is rounded down to a
-/// power of ten, because each new text of an alert is a record and a notification.
+/// power of ten, because each new text of an alert is an audit record and a notification.
 fn unreplicated_text(
     FailedBroker {
         broker,
@@ -815,7 +815,7 @@ fn lower_min_isr_text(down: &[&FailedBroker], outage: &Outage<'_>) -> Option<Tex
 }
 
 /// Offers a drain. Its size is rounded down to a power of ten, because each new text of an alert is
-/// a record and a notification.
+/// an audit record and a notification.
 fn drain_text(offer: &DrainOffer) -> Text {
     let broker = offer.broker;
     let size = match offer.bytes_min.checked_ilog10() {

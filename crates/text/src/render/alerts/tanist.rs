@@ -59,7 +59,7 @@ pub fn missing_readings(
     )
 }
 
-/// Describes a node that reaches a majority, but gets no record committed.
+/// Describes a node that reaches a majority, but gets no audit record committed.
 pub fn nothing_recorded(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the Tanist node {node} cannot record anything"),
@@ -97,7 +97,7 @@ pub fn slow_commits() -> AlertText {
                 .into(),
             text!(
                 "Check the disks of the Tanist nodes, and the network between them. Two nodes \
-                 should store a record within {}.",
+                 should store an audit record within {}.",
                 duration_text(COMMIT_TIME_MAX)
             ),
         ],
@@ -165,7 +165,7 @@ pub fn duplicate_node(node: NodeId) -> AlertText {
 /// Says that a node has stopped for good. `reason` is its own message, which says what to do.
 pub fn faulted_node(node: NodeId, reason: &str) -> AlertText {
     AlertText::new(
-        format!("the Tanist node {node} has stopped, because a node has lost records"),
+        format!("the Tanist node {node} has stopped, because a node has lost audit records"),
         vec![
             format!("{node} reports: {reason}.").into(),
             "If one more Tanist node fails, Tanist cannot act.".into(),
@@ -295,7 +295,7 @@ pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
     )
 }
 
-/// Says that a node does not store records, or that the nodes store different ones.
+/// Says that a node does not store audit records, or that the nodes store different ones.
 pub fn audit_copies_differ(problems: BTreeSet<String>) -> AlertText {
     AlertText::new(
         "the audit log is not stored correctly on every node".to_owned(),
@@ -303,10 +303,10 @@ pub fn audit_copies_differ(problems: BTreeSet<String>) -> AlertText {
     )
 }
 
-/// Says that no node has some records any more.
+/// Says that no node has some audit records any more.
 pub fn audit_records_lost(gap: AuditGap) -> AlertText {
-    let advice = "Tanist stores new records again. Keep your earlier exports, and find out what \
-                  happened to the folder audit in node.data_dir. This alert ends after a day.";
+    let advice = "Tanist stores new audit records again. Keep your earlier exports, and find out \
+                  what happened to the folder audit in node.data_dir. This alert ends after a day.";
     AlertText::new(
         format!("the audit log has a gap: {gap}"),
         vec![advice.into()],

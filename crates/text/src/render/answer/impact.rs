@@ -424,7 +424,7 @@ pub fn add_topic_leaders(
     );
 }
 
-/// Puts a line about the present before an answer from the records.
+/// Puts a line about the present before an answer from the audit records.
 pub(crate) fn begin_with(explanation: &mut Explanation, first: Text) {
     let mut lines = vec![first];
     lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));

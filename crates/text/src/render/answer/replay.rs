@@ -113,8 +113,8 @@ fn silence_text(silence: &Silence) -> String {
             )
         }
         TimeoutEffect::Unknown | TimeoutEffect::NotReplayed => format!(
-            "it is not known what Tanist would have done {with}. The records show that {broker} \
-             was silent for {silent}, but not when it responded again."
+            "it is not known what Tanist would have done {with}. The audit records show that \
+             {broker} was silent for {silent}, but not when it responded again."
         ),
     }
 }
@@ -216,7 +216,8 @@ pub(crate) fn replay_refusal(why: &ReplayRefusal) -> Text {
              another version of Tanist: use a complete export, and the version that wrote it"
         ),
         ReplayRefusal::CannotTry { name, possible } => text!(
-            "cannot try {}, because the records do not show its effect. These settings work: {}",
+            "cannot try {}, because the audit records do not show its effect. These settings work: \
+             {}",
             escape(name),
             join_and(possible)
         ),

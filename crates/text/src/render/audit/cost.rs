@@ -70,7 +70,7 @@ fn rough_text(time: Duration) -> String {
     duration_text(Duration::from_secs(rounded.max(1)))
 }
 
-/// Words the record of an outage.
+/// Words the audit record of an outage.
 pub fn write_outage_text(outage: &WriteOutage) -> String {
     let mut subject = count_text(outage.partitions, "stalled partition");
     if !outage.brokers.is_empty() {

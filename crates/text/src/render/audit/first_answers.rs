@@ -185,7 +185,7 @@ fn without_takeover(report: &IncidentReport, leaders: &Leaders, names: &TopicNam
     });
 
     if !successors.is_empty() {
-        // The plan belongs to another incident, whose records were not read.
+        // The plan belongs to another incident, whose audit records were not read.
         format!(
             "{} took over from {broker}.",
             sentences::few_brokers(&successors)

@@ -6,7 +6,7 @@ use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::verification::{
     AuditVerification, ChainFault, HeadSource, MissingAuditRecords,
 };
-use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::audit::record::{AuditRecord, Body, finding_of};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
 use tanist_model::basics::moment::Period;
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
@@ -31,7 +31,7 @@ use crate::{Text, text};
 /// Returns the names of the incidents and changes that records belong to, such as `inc-17` and
 /// `chg-31`.
 pub(crate) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
-    let is_about_change = |record: &Record| match &record.body {
+    let is_about_change = |record: &AuditRecord| match &record.body {
         Body::Change(_) => true,
         Body::Decided(decision) => decision
             .plan
@@ -58,7 +58,7 @@ pub(crate) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
     clippy::too_many_lines,
     reason = "one sentence for each kind of record"
 )]
-pub(crate) fn summary(record: &Record, names: &TopicNames) -> Text {
+pub(crate) fn summary(record: &AuditRecord, names: &TopicNames) -> Text {
     match &record.body {
         Body::Initialized { cluster } => {
             text!("Tanist now belongs to cluster {}", escape(&cluster.0))
@@ -201,7 +201,7 @@ pub(crate) fn summary(record: &Record, names: &TopicNames) -> Text {
                 None => "one node".to_owned(),
             };
             text!(
-                "{} recovered Tanist from {source}; newer records may be lost",
+                "{} recovered Tanist from {source}; newer audit records may be lost",
                 escape(&by.0)
             )
         }
@@ -281,7 +281,7 @@ pub(crate) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
 }
 
 /// Says in one line what a record tells, for the log of a node.
-pub fn record_log_line(record: &Record) -> String {
+pub fn record_log_line(record: &AuditRecord) -> String {
     // Collectors split long lines, which would part a record from its hash.
     const CHARACTERS_MAX: usize = 2_000;
 
@@ -429,7 +429,8 @@ pub fn unknown_period(period: Period) -> String {
         (from, Some(to)) => format!("from {} to {} UTC", utc_seconds(from), utc_seconds(to)),
     };
 
-    let mut text = format!("What happened {time} is not known, because its records are missing.");
+    let mut text =
+        format!("What happened {time} is not known, because its audit records are missing.");
     if period.from_ms > 0 {
         text.push_str(" Anything that was still going on may have ended in that time.");
     }

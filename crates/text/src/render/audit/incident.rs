@@ -43,7 +43,7 @@ const CONFIRMED: &str = "Confirmed";
 const OTHER_LOSSES: &str =
     "Records that were lost outside of an incident appear only as a page, or in their change.";
 
-/// An incident with everything that its records say about it.
+/// An incident with everything that its audit records say about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentStory {
     pub report: IncidentReport,
@@ -66,7 +66,7 @@ pub struct IncidentStory {
     pub plan: Option<PlanFacts>,
     /// The candidates for each group of partitions.
     pub choices: ChoicesText,
-    /// All records, oldest first.
+    /// All audit records, oldest first.
     pub records: Vec<RecordText>,
 }
 
@@ -123,8 +123,9 @@ pub struct RecordText {
     pub details: String,
 }
 
-/// Tells an incident from its records, oldest first: its last failure, and all records. Returns
-/// `None` if they do not begin with an incident. `others` are further records from its time.
+/// Tells an incident from its audit records, oldest first: its last failure, and all records.
+/// Returns `None` if they do not begin with an incident. `others` are further records from its
+/// time.
 pub fn incident_story(
     entries: &[AuditEntry],
     others: &[AuditEntry],
@@ -474,7 +475,7 @@ fn plan_facts(
     })
 }
 
-/// Returns each record as a line, with the complete record behind it.
+/// Returns each audit record as a line, with the complete record behind it.
 pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText> {
     let subjects = subjects(entries);
     let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
@@ -729,12 +730,15 @@ pub fn totals(view: &IncidentsView) -> String {
     };
     if !view.unknown.is_empty() {
         let gaps: Vec<String> = view.unknown.iter().copied().map(unknown_period).collect();
-        period = format!("{} {period}, as far as records are stored", gaps.join(" "));
+        period = format!(
+            "{} {period}, as far as audit records are stored",
+            gaps.join(" ")
+        );
     }
     if !view.left_out.is_empty() {
         period = format!(
-            "Incidents without their first records are left out, with their pages: {}. Their stored \
-             outages still count in the total. {period}, apart from these incidents",
+            "Incidents without their first audit records are left out, with their pages: {}. Their \
+             stored outages still count in the total. {period}, apart from these incidents",
             join_and(&view.left_out)
         );
     }
@@ -866,7 +870,7 @@ pub fn incident_markdown(story: &IncidentStory) -> String {
 
     push_section(
         &mut text,
-        "Records",
+        "Audit records",
         &["Record", "Time (UTC)", "What happened"],
         story.records.iter().map(record).collect(),
     );

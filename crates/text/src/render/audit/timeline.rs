@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::audit::record::{AuditRecord, Body, finding_of};
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::failover::decision::Decision;
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus};
@@ -18,7 +18,7 @@ use crate::{Text, text};
 /// intents are left out, and so are alerts that keep their level.
 pub(crate) fn incident_timeline(
     incident: IncidentId,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
 ) -> Vec<Text> {
     let own = records
         .iter()

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tanist_model::answer::incident::{ExplainedIncident, PresentLeaders};
 use tanist_model::answer::response::{AnswerFound, Explanation};
-use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::audit::record::{AuditRecord, Body, finding_of};
 use tanist_model::basics::ids::{BrokerId, IncidentId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::kafka::metadata::ClusterMetadata;
@@ -91,7 +91,7 @@ impl ExplanationDraft {
 /// `broker.session.timeout.ms`.
 pub fn why(
     question: &WhyQuestion,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     read: ReadFrom,
     metadata: Option<&ClusterMetadata>,
     session_timeout: Duration,
@@ -185,7 +185,7 @@ pub fn why_unknown(question: &WhyQuestion, gap: Period) -> Explanation {
 }
 
 /// Returns the incident or change with the newest plan for partitions of a topic.
-fn last_incident_of(topic: &str, records: &[(RecordIndex, Record)]) -> Option<IncidentId> {
+fn last_incident_of(topic: &str, records: &[(RecordIndex, AuditRecord)]) -> Option<IncidentId> {
     records.iter().rev().find_map(|(_, record)| {
         let Body::Decided(decision) = &record.body else {
             return None;
@@ -203,7 +203,7 @@ fn last_incident_of(topic: &str, records: &[(RecordIndex, Record)]) -> Option<In
 /// Answers a question about a topic, a partition, an incident or a broker.
 fn explain_subject(
     question: &WhyQuestion,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
@@ -228,7 +228,7 @@ fn explain_subject(
 
 fn explain_incident(
     incident: IncidentId,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
@@ -256,7 +256,7 @@ fn explain_incident(
 
 /// Says that an incident or a change is not told, if only its later records are there. They would
 /// give too short an outage, and too small a loss.
-fn left_out(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Option<Text> {
+fn left_out(incident: IncidentId, records: &[(RecordIndex, AuditRecord)]) -> Option<Text> {
     let (index, first) = records
         .iter()
         .find(|(_, record)| record.incident == Some(incident))?;
@@ -275,7 +275,7 @@ fn left_out(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Option<T
 /// Explains the newest incidents of a broker, newest first.
 fn explain_broker(
     broker: BrokerId,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
@@ -322,7 +322,7 @@ fn explain_broker(
 }
 
 /// Returns whether a record opens, changes or decides something about a broker.
-fn mentions_broker(record: &Record, broker: BrokerId) -> bool {
+fn mentions_broker(record: &AuditRecord, broker: BrokerId) -> bool {
     match &record.body {
         Body::Decided(decision) => {
             decision
@@ -341,7 +341,7 @@ fn mentions_broker(record: &Record, broker: BrokerId) -> bool {
 
 /// Returns the wall-clock time in milliseconds that a person means, or `None` if all records are
 /// newer.
-fn resolve_moment(moment: Moment, records: &[(RecordIndex, Record)]) -> Option<u64> {
+fn resolve_moment(moment: Moment, records: &[(RecordIndex, AuditRecord)]) -> Option<u64> {
     let newest = records.iter().map(|(_, record)| record.wall_ms).max()?;
     let oldest = records.iter().map(|(_, record)| record.wall_ms).min()?;
     let at = moment_ms(moment, newest);

@@ -181,7 +181,7 @@ pub(crate) fn stop_text(why: &RestartStop) -> Text {
         ),
         RestartStop::MayNotAct => "Tanist was paused or set to mode observe.".into(),
         RestartStop::TrioRecovered => {
-            "Tanist was recovered, and may have lost the records of later steps.".into()
+            "Tanist was recovered, and may have lost the audit records of later steps.".into()
         }
         RestartStop::TimedOut => {
             text!(
@@ -193,7 +193,7 @@ pub(crate) fn stop_text(why: &RestartStop) -> Text {
     }
 }
 
-/// Says what a record tells about a restart.
+/// Says what an audit record tells about a restart.
 pub fn restart_record(event: &RestartEvent, by: &Actor) -> Text {
     let by = escape(by.name());
     match event {

@@ -429,7 +429,7 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
     }
 }
 
-/// Says what a record tells about a change.
+/// Says what an audit record tells about a change.
 pub fn change_record(record: &ChangeRecord) -> Text {
     match record {
         ChangeRecord::Requested {

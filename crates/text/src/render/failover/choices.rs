@@ -41,7 +41,8 @@ impl ChoicesText {
         rows.truncate(lines_max);
         sentences.truncate(lines_max);
         if is_shortened {
-            sentences.push("The record of the decision lists all other candidates.".to_owned());
+            sentences
+                .push("The audit record of the decision lists all other candidates.".to_owned());
         }
 
         sentences.extend(lag_notes(choices, names));

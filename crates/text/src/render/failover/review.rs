@@ -89,7 +89,7 @@ fn consequence(review: &Review) -> &'static str {
             "The failover needs your approval, unless it has begun. The failback needs it too."
         }
         PlanStage::HasRun if failover_breaks_rule => "The failover stays.",
-        // The record does not say whether the plan was a failover, an undo or an isolation.
+        // The audit record does not say whether the plan was a failover, an undo or an isolation.
         PlanStage::HasRun => "Nothing is undone, but a failback needs your approval.",
     }
 }
@@ -120,7 +120,7 @@ fn numbers(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns the prompt of a review. The record has the question, but not the instructions.
+/// Returns the prompt of a review. The audit record has the question, but not the instructions.
 pub(crate) fn question_lines(review: &Review) -> Vec<String> {
     let took = precise_duration_text(Duration::from_millis(review.latency_ms.into()));
     let mut lines: Vec<String> = cited_facts(review)

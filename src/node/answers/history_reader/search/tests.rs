@@ -7,7 +7,7 @@ use super::*;
 use crate::command_language::arguments::read_request;
 use crate::node::services::history::new_record;
 use crate::node::test_parts::{cluster, record, store};
-use tanist_model::audit::record::Record;
+use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, Person, RequestId};
@@ -23,7 +23,7 @@ const DAY_MS: u64 = 86_400_000;
 /// Tuesday, 2026-11-24. The records of the fixture are from the Sunday before.
 const NOW_MS: u64 = 20_781 * DAY_MS;
 
-async fn reader_of(records: impl IntoIterator<Item = Record>) -> (HistoryReader, TempDir) {
+async fn reader_of(records: impl IntoIterator<Item = AuditRecord>) -> (HistoryReader, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let mut head = ChainHead::GENESIS;
     let (store, _) = store(folder.path(), 1, head).await;
@@ -56,8 +56,8 @@ fn approval() -> Body {
 }
 
 /// Returns the fixture, with an approval as record 6.
-fn approved_failover() -> Vec<Record> {
-    let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
+fn approved_failover() -> Vec<AuditRecord> {
+    let mut records: Vec<AuditRecord> = history().into_iter().map(|(_, record)| record).collect();
     records[5].body = approval();
     records
 }

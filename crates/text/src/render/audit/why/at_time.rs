@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tanist_model::answer::incident::{PresentLeaders, summarize};
-use tanist_model::audit::record::{Body, PauseFile, Record};
+use tanist_model::audit::record::{AuditRecord, Body, PauseFile};
 use tanist_model::basics::ids::{IncidentId, NodeId, RecordIndex};
 use tanist_model::failover::decision::{DecidedAction, Inaction};
 use tanist_model::failover::finding::Finding;
@@ -23,23 +23,23 @@ use crate::text;
 #[derive(Default)]
 struct StateAtTime<'a> {
     names: TopicNames,
-    paused: Option<(RecordIndex, &'a Record)>,
+    paused: Option<(RecordIndex, &'a AuditRecord)>,
     mode: Option<(RecordIndex, String)>,
     /// Nodes that were paused by a file.
     pause_files: BTreeMap<NodeId, (RecordIndex, PauseFile)>,
     /// The incidents that were open at any time in the minute, each with the decision that explains
     /// what Tanist did about it.
-    incidents: BTreeMap<IncidentId, Option<(RecordIndex, &'a Record)>>,
-    last_record: Option<&'a (RecordIndex, Record)>,
+    incidents: BTreeMap<IncidentId, Option<(RecordIndex, &'a AuditRecord)>>,
+    last_record: Option<&'a (RecordIndex, AuditRecord)>,
     /// The first record after the minute.
-    next_record: Option<&'a (RecordIndex, Record)>,
+    next_record: Option<&'a (RecordIndex, AuditRecord)>,
 }
 
 /// Says what Tanist did about each incident in the minute that begins at `at`, and why. The other
 /// records follow.
 pub(super) fn explain(
     at: u64,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     read: ReadFrom,
     reply: &mut ExplanationDraft,
 ) {
@@ -99,8 +99,8 @@ pub(super) fn explain(
 }
 
 /// Names the pages and tickets of the minute, and says whether they are over.
-fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
-    let urgent = |record: &Record| match &record.body {
+fn explain_alerts(at: u64, records: &[(RecordIndex, AuditRecord)], reply: &mut ExplanationDraft) {
+    let urgent = |record: &AuditRecord| match &record.body {
         Body::Alert { alert } if alert.needs_person() => Some(alert.clone()),
         _ => None,
     };
@@ -122,7 +122,7 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
     let mut sent: Vec<_> = sent.into_values().collect();
     sent.sort_by_key(|(index, _, alert)| (Reverse(alert.level), *index));
     for (index, sent_at, alert) in sent {
-        let ends = |record: &Record| match &record.body {
+        let ends = |record: &AuditRecord| match &record.body {
             Body::Alert { alert: later } => later.key == alert.key && !later.needs_person(),
             Body::AlertEnded { key } => *key == alert.key,
             _ => false,
@@ -159,7 +159,7 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
 
 /// Returns the state at the end of the minute that begins at `at`, with the incidents that were
 /// open in this minute.
-fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
+fn state_at(at: u64, records: &[(RecordIndex, AuditRecord)]) -> StateAtTime<'_> {
     let until = || {
         records
             .iter()
@@ -176,7 +176,12 @@ fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
     then
 }
 
-fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, record: &'a Record) {
+fn apply_record<'a>(
+    then: &mut StateAtTime<'a>,
+    at: u64,
+    index: RecordIndex,
+    record: &'a AuditRecord,
+) {
     match &record.body {
         Body::Paused { .. } | Body::TrioRecovered { .. } => then.paused = Some((index, record)),
         Body::Resumed { .. } => then.paused = None,
@@ -218,7 +223,7 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
     }
 }
 
-fn is_plan_sent(record: &Record) -> bool {
+fn is_plan_sent(record: &AuditRecord) -> bool {
     matches!(
         &record.body,
         Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. })
@@ -269,7 +274,7 @@ fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) 
 /// Says what Tanist did about an incident, with the objections.
 fn explain_decision(
     incident: IncidentId,
-    decided: Option<(RecordIndex, &Record)>,
+    decided: Option<(RecordIndex, &AuditRecord)>,
     minute: &str,
     names: &TopicNames,
     reply: &mut ExplanationDraft,
@@ -318,12 +323,12 @@ fn explain_decision(
 /// Lists the records of the minute that the answer does not contain yet.
 fn explain_other_records(
     at: u64,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     names: &TopicNames,
     reply: &mut ExplanationDraft,
 ) {
     let minute = at..at.saturating_add(MINUTE_MS);
-    let own: Vec<&(RecordIndex, Record)> = records
+    let own: Vec<&(RecordIndex, AuditRecord)> = records
         .iter()
         .filter(|(_, record)| minute.contains(&record.wall_ms))
         .collect();
@@ -345,7 +350,7 @@ fn explain_other_records(
 /// time.
 fn explain_still_held(
     at: u64,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     names: &TopicNames,
     reply: &mut ExplanationDraft,
 ) {

@@ -1,6 +1,6 @@
 //! Explains why a broker was or was not chosen to lead a partition.
 
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::failover::decision::{DecidedAction, Decision};
 use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
@@ -19,7 +19,7 @@ use crate::text;
 /// A decision about the leader of a partition.
 struct RecordedChoice<'a> {
     index: RecordIndex,
-    record: &'a Record,
+    record: &'a AuditRecord,
     decision: &'a Decision,
     choice: &'a LeaderChoice,
     partition: PartitionId,
@@ -29,7 +29,7 @@ struct RecordedChoice<'a> {
 pub(super) fn explain(
     asked: &NamedPartition,
     question: &WhyQuestion,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     reply: &mut ExplanationDraft,
 ) {
     let all: Vec<RecordedChoice<'_>> = records
@@ -103,7 +103,7 @@ pub(super) fn explain(
 /// Explains the newest decision that considered a broker and chose another one.
 pub(super) fn explain_passed_over(
     broker: BrokerId,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     reply: &mut ExplanationDraft,
 ) {
     let newest = records.iter().rev().find_map(|(index, record)| {
@@ -148,11 +148,11 @@ pub(super) fn explain_passed_over(
     }
 }
 
-/// Finds the choice for a partition in a record. The topic name is resolved with the metadata of
-/// the same record.
+/// Finds the choice for a partition in an audit record. The topic name is resolved with the
+/// metadata of the same record.
 fn find_choice<'a>(
     index: RecordIndex,
-    record: &'a Record,
+    record: &'a AuditRecord,
     asked: &NamedPartition,
 ) -> Option<RecordedChoice<'a>> {
     let Body::Decided(decision) = &record.body else {
@@ -214,7 +214,7 @@ fn explain_no_match(
 fn explain_decision(
     one: &RecordedChoice<'_>,
     asked: &NamedPartition,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     reply: &mut ExplanationDraft,
 ) {
     let name = escape(&asked.to_string());
@@ -272,9 +272,9 @@ fn explain_decision(
 
 pub(super) fn outcome_of<'a>(
     decided_at: RecordIndex,
-    decided: &Record,
+    decided: &AuditRecord,
     decision: &Decision,
-    records: &'a [(RecordIndex, Record)],
+    records: &'a [(RecordIndex, AuditRecord)],
 ) -> Option<(RecordIndex, &'a Outcome)> {
     let mut later = records
         .iter()
@@ -287,7 +287,7 @@ pub(super) fn outcome_of<'a>(
     })
 }
 
-/// Lists the eligible replicas with rack and lag. `None` if the record contains no lag.
+/// Lists the eligible replicas with rack and lag. `None` if the audit record contains no lag.
 fn eligible_text(choice: &LeaderChoice) -> Option<String> {
     if choice
         .candidates

@@ -1,7 +1,7 @@
 //! Explains a partition that has no leader, or that got its leader from `tanist recover`.
 
 use tanist_model::answer::response::{AnswerFound, Explanation};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::failover::decision::Decision;
@@ -18,17 +18,17 @@ use crate::{actions, text};
 /// A decision to elect the best replica of a partition.
 pub(super) struct RecordedRecovery<'a> {
     pub(super) index: RecordIndex,
-    record: &'a Record,
+    record: &'a AuditRecord,
     decision: &'a Decision,
     change: ChangeId,
     recovery: &'a PartitionRecovery,
 }
 
-/// Finds the newest recovery of a partition. With an `incident`, only its records count.
+/// Finds the newest recovery of a partition. With an `incident`, only its audit records count.
 pub(super) fn find_recovery<'a>(
     asked: &NamedPartition,
     incident: Option<IncidentId>,
-    records: &'a [(RecordIndex, Record)],
+    records: &'a [(RecordIndex, AuditRecord)],
 ) -> Option<RecordedRecovery<'a>> {
     records.iter().rev().find_map(|(index, record)| {
         let Body::Decided(decision) = &record.body else {
@@ -61,7 +61,7 @@ impl RecordedRecovery<'_> {
     pub(super) fn explain(
         &self,
         asked: &NamedPartition,
-        records: &[(RecordIndex, Record)],
+        records: &[(RecordIndex, AuditRecord)],
         reply: &mut ExplanationDraft,
     ) {
         let outcome = outcome_of(self.index, self.record, self.decision, records);

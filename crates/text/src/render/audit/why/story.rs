@@ -8,7 +8,7 @@ use tanist_model::answer::incident::{
     ExplainedIncident, IncidentSummary, PresentLeaders, Wait, summarize,
 };
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::recovery::RecoveryLoss;
@@ -27,15 +27,15 @@ use crate::render::formatting::{
 use crate::render::sentences;
 use crate::{Text, actions, text};
 
-/// Returns the story of an incident or a change, or nothing if no record belongs to it. The first
-/// line is enough for a list. The story of an incident comes with its facts.
+/// Returns the story of an incident or a change, or nothing if no audit record belongs to it. The
+/// first line is enough for a list. The story of an incident comes with its facts.
 pub(super) fn story(
     id: IncidentId,
-    records: &[(RecordIndex, Record)],
+    records: &[(RecordIndex, AuditRecord)],
     present: PresentLeaders<'_>,
     session_timeout: Duration,
 ) -> (Vec<Text>, Option<ExplainedIncident>) {
-    let own: Vec<&Record> = records
+    let own: Vec<&AuditRecord> = records
         .iter()
         .filter(|(_, record)| record.incident == Some(id))
         .map(|(_, record)| record)
@@ -107,7 +107,7 @@ fn change_story(
     at: u64,
     plan: &ChangePlan,
     by: String,
-    own: &[&Record],
+    own: &[&AuditRecord],
 ) -> Vec<Text> {
     let id = ChangeId(id);
     let mut lines = vec![text!(
@@ -186,7 +186,7 @@ fn change_story(
             _ => {}
         }
 
-        // Such a change is done with its last approval, and gets no record about that.
+        // Such a change is done with its last approval, and gets no audit record about that.
         if end.is_none() && !plan.needs_kafka() && approved.len() >= needed {
             end = Some((record.wall_ms, &ChangeStatus::Done));
         }
@@ -220,7 +220,10 @@ fn link_to_change(id: ChangeId, status: Option<&ChangeStatus>) -> Text {
     text!("  {purpose}: {}", actions::show_change(id))
 }
 
-fn incident_story(summary: &IncidentSummary<'_>, records: &[(RecordIndex, Record)]) -> Vec<Text> {
+fn incident_story(
+    summary: &IncidentSummary<'_>,
+    records: &[(RecordIndex, AuditRecord)],
+) -> Vec<Text> {
     let report = &summary.report;
     let id = report.id;
     let names = TopicNames::from_records(records.iter().map(|(_, record)| record)).brief();
@@ -290,7 +293,7 @@ fn present_state(summary: &IncidentSummary<'_>, names: &TopicNames) -> Text {
             ),
             None => text!("a plan waits for approval: {}", actions::list_plans()),
         },
-        // The records do not show whether the broker responds at this moment.
+        // The audit records do not show whether the broker responds at this moment.
         None => {
             return text!(
                 "  not ended yet; to see how {} is now: {}",
