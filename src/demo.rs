@@ -27,7 +27,7 @@ use tanist_platform::clock;
 use tanist_sim::demo::Demo;
 use tanist_sim::reviewer::SimulatedReviewer;
 
-/// Simulated time before the first command, so that Tanist has a leader and knows the cluster.
+/// Simulated time before the first command, so that Tanist has a trio leader and knows the cluster.
 const WARM_UP: Duration = Duration::from_secs(12);
 
 /// Runs the demo. Returns [`ExitStatus::No`] if an invariant was violated.

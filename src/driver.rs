@@ -493,10 +493,10 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
             }
             Effect::Probe(request) => self.ports.probe.request(request),
             Effect::Send { to, message } => self.ports.consensus.send(to, message),
-            // Another node can become the leader while this task runs, and Kafka would carry out
-            // the requests of both. So the actuator checks `term` and `within` before each request
-            // (invariant 2). The driver never repeats a step: if Kafka does not respond, the
-            // controller reads the result back (decision 5).
+            // Another node can become the trio leader while this task runs, and Kafka would carry
+            // out the requests of both. So the actuator checks `term` and `within` before each
+            // request (invariant 2). The driver never repeats a step: if Kafka does not respond,
+            // the controller reads the result back (decision 5).
             Effect::Apply {
                 operation,
                 step,
@@ -578,12 +578,12 @@ fn log_role(role: NodeRole) {
     match role {
         NodeRole::Leader(term) => tracing::info!(term = term.0, "this node leads the trio"),
         NodeRole::Follower { leader, term } => {
-            tracing::info!(term = term.0, %leader, "this node follows the leader");
+            tracing::info!(term = term.0, %leader, "this node follows the trio leader");
         }
         NodeRole::Leaderless(term) => {
             tracing::info!(
                 term = term.0,
-                "this node waits for the election of a leader"
+                "this node waits for the election of a trio leader"
             );
         }
     }

@@ -33,8 +33,8 @@ pub trait Probe: Send + Sync {
 /// partition again just before it sends the request. It leaves out partitions that have changed
 /// since, and reports them.
 pub trait Actuator: Send + Sync {
-    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after
-    /// the term has ended.
+    /// Applies one step for the trio leader of `term`. Sends nothing after `within` has passed or
+    /// after the term has ended.
     fn apply(
         &self,
         step: &Step,
@@ -53,7 +53,7 @@ pub trait Actuator: Send + Sync {
     ) -> impl Future<Output = ReadBackResult> + Send;
 }
 
-/// Replicates audit records through Raft, reports the Raft leader, and carries messages between the
+/// Replicates audit records through Raft, reports the trio leader, and carries messages between the
 /// nodes.
 ///
 /// Returns committed entries in log order, each once. Reports a role before the first entry that is
@@ -65,8 +65,8 @@ pub trait Consensus: Send {
     /// Sends a message to another node. The message may be lost.
     fn send(&mut self, to: NodeId, message: PeerMessage);
 
-    /// Transfers Raft leadership to another node, if this node leads. If the transfer fails, the
-    /// nodes elect a leader.
+    /// Transfers the trio leadership to another node, if this node leads. If the transfer fails,
+    /// the nodes elect a trio leader.
     fn transfer_leadership(&mut self, to: NodeId);
 
     /// Stores the state that [`ConsensusEvent::SnapshotWanted`] asked for.
@@ -94,7 +94,7 @@ pub enum ConsensusEvent {
     },
     /// A proposal of this node will not be committed, or its outcome is unknown.
     ProposalDropped,
-    /// Replace the whole state, because this node was too far behind the leader.
+    /// Replace the whole state, because this node was too far behind the trio leader.
     InstallSnapshot {
         index: RaftIndex,
         state: Vec<u8>,

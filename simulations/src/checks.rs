@@ -123,7 +123,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "10",
-        "a new Tanist leader knows all plans, cool-downs and undos, and checks Kafka's state \
+        "a new trio leader knows all plans, cool-downs and undos, and checks Kafka's state \
          before it repeats a step; the status shows which plans run or wait",
     ),
     ("11", "observe mode does not change Kafka"),
@@ -513,9 +513,9 @@ struct TrioHealth {
     healthy_since: Option<Timestamp>,
     /// `None` while a node leads.
     leaderless_since: Option<Timestamp>,
-    /// The last moment without a leader.
+    /// The last moment without a trio leader.
     led_since: Timestamp,
-    /// `None` unless more than one node acts as leader.
+    /// `None` unless more than one node acts as trio leader.
     led_twice_since: Option<Timestamp>,
 }
 

@@ -219,7 +219,7 @@ impl RecordedOutage {
         let until = self.until?;
         let claimed = until.since(self.from);
 
-        // An audit record can be committed late, and leaves out the time without a leader.
+        // An audit record can be committed late, and leaves out the time without a trio leader.
         let is_trio_disturbed = real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) > self.from;
         let earliest = if is_trio_disturbed {
             Timestamp(0)

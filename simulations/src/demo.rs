@@ -467,8 +467,8 @@ impl Demo {
 
         let leader = world.leader();
         lines.push(leader.map_or_else(
-            || "Tanist has no leader".to_owned(),
-            |leader| format!("Tanist's leader is {leader}"),
+            || "Tanist has no trio leader".to_owned(),
+            |leader| format!("The trio leader is {leader}"),
         ));
         if let Some(state) = leader.and_then(|leader| world.state_of(leader)) {
             for (id, incident) in &state.incidents {

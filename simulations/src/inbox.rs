@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(
             inbox.receive(now, NodeId(1), None, &suspended),
             [],
-            "the next leader will send it"
+            "the next trio leader will send it"
         );
 
         let both = Some(vec![one.clone(), other.clone()]);

@@ -39,15 +39,15 @@ pub enum InjectedBug {
     NoReportExpiry,
     /// A node votes even if its health score is bad.
     IgnoresLocalHealth,
-    /// All nodes forget the cool-downs when the leader changes.
+    /// All nodes forget the cool-downs when the trio leader changes.
     ForgetsCoolDowns,
-    /// All nodes forget which brokers are suspected when the leader changes.
+    /// All nodes forget which brokers are suspected when the trio leader changes.
     ForgetsSuspicions,
-    /// All nodes forget what people have rejected when the leader changes.
+    /// All nodes forget what people have rejected when the trio leader changes.
     ForgetsRejections,
-    /// All nodes forget the running plans when the leader changes.
+    /// All nodes forget the running plans when the trio leader changes.
     ForgetsIntents,
-    /// All nodes forget an operator's pause when the leader changes.
+    /// All nodes forget an operator's pause when the trio leader changes.
     ForgetsPause,
     /// Tanist ignores pause files.
     IgnoresPauseFile,
@@ -104,7 +104,7 @@ pub enum InjectedBug {
     WallClockLogTime,
     /// The disk reports that data is synced although it is not.
     FakeSync,
-    /// A Tanist leader continues to act after another node has replaced it.
+    /// A trio leader continues to act after another node has replaced it.
     KeepsLeading,
     /// One node skips some audit records.
     SkipsRecords,

@@ -73,7 +73,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Restarted controllers have elected an active one after this time.
 const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An empty Tanist node votes after this time, even if the others must elect a leader first.
+/// An empty Tanist node votes after this time, even if the others must elect a trio leader first.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RandomWorld {

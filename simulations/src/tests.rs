@@ -1,4 +1,4 @@
-//! Tests of the whole simulation: failover, leader changes, and equal runs for equal seeds.
+//! Tests of the whole simulation: failover, trio leader changes, and equal runs for equal seeds.
 
 mod exam;
 mod large_clusters;
@@ -65,7 +65,7 @@ fn dead_leader_is_replaced_by_in_sync_replicas() {
 }
 
 #[test]
-fn audit_log_survives_a_crash_of_the_leader() {
+fn audit_log_survives_a_crash_of_the_trio_leader() {
     let mut world = world(8);
     run(&mut world, 30);
     let leader = world.leader().expect("the trio has a leader");
@@ -73,7 +73,7 @@ fn audit_log_survives_a_crash_of_the_leader() {
     world
         .run_for(Duration::from_millis(40))
         .expect("no violation");
-    world.crash(leader).expect("the leader is running");
+    world.crash(leader).expect("the trio leader is running");
     run(&mut world, 5);
     assert!(world.leader().is_some_and(|other| other != leader));
     world.start(leader).expect("its disk is healthy");
@@ -97,7 +97,7 @@ fn request_to_a_dead_leader_is_answered() {
         .into_iter()
         .find(|node| *node != leader)
         .expect("there are three nodes");
-    world.crash(leader).expect("the leader is running");
+    world.crash(leader).expect("the trio leader is running");
     let pause = RequestBody::Pause {
         reason: "a drill".parse().expect("a reason"),
     };

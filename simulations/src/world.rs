@@ -176,7 +176,7 @@ pub struct Statistics {
 #[derive(Debug, Clone, PartialEq)]
 pub enum TimelineEvent {
     RecordCommitted(RecordIndex, Box<AuditRecord>),
-    BecameLeader(NodeId, Term),
+    BecameTrioLeader(NodeId, Term),
     ProcessExited(NodeId, String),
     ChangeRequestSent(NodeId, Box<Request>),
     OperatorAnswered(u64, Box<OperatorResponse>),
@@ -539,7 +539,7 @@ impl World {
         self.operator_answers.remove(&ticket)
     }
 
-    /// Returns the node that acts as leader, or the one with the higher term if there are two.
+    /// Returns the node that acts as trio leader, or the one with the higher term if there are two.
     pub fn leader(&self) -> Option<NodeId> {
         let leading = |machine: &Machine| match machine.process.as_ref()?.controller.role() {
             tanist_controller::event::NodeRole::Leader(term) => Some((term, machine.id)),

@@ -51,7 +51,7 @@ pub struct NotifierOptions {
 /// Tests use shorter times.
 #[derive(Debug, Clone, Copy)]
 pub struct NotifierTiming {
-    /// How long an alert must be missing before it counts as ended. A new Raft leader needs some
+    /// How long an alert must be missing before it counts as ended. A new trio leader needs some
     /// seconds until it knows all alerts.
     pub end_after: Duration,
     /// How often the nodes tell each other everything, in case a message was lost.

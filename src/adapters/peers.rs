@@ -299,8 +299,8 @@ impl Shared {
     /// Refuses a second node with a name that is in use, such as one on a cloned machine.
     ///
     /// A name belongs to the node that responds at its address in `peers`. The second node would
-    /// take over that node's connection, and the leader would begin to replace a healthy member. A
-    /// true successor waits only until the link to the lost node times out.
+    /// take over that node's connection, and the trio leader would begin to replace a healthy
+    /// member. A true successor waits only until the link to the lost node times out.
     fn refuse_duplicate(&self, hello: &wire::Hello) -> Result<(), Refusal> {
         let node = NodeId(hello.node_id);
         match lock(&self.outgoing).get(&node) {

@@ -181,7 +181,7 @@ impl Respondent for ApiEndpoint {
         }
     }
 
-    /// Sends a request, and repeats it once if there is no response or Tanist's leader has just
+    /// Sends a request, and repeats it once if there is no response or the trio leader has just
     /// changed.
     async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         // With the same ID, the node carries the request out at most once.

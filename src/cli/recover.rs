@@ -260,7 +260,8 @@ fn replay(log: &RecoveredState) -> anyhow::Result<State> {
     for entry in &log.entries {
         if entry.index > log.snapshot.index && entry.kind == EntryKind::Record {
             match state.apply(entry.index, &entry.bytes) {
-                // A running node also skips the chunks of a record that a leader has not finished.
+                // A running node also skips the chunks of a record that a trio leader has not
+                // finished.
                 Ok(_) | Err(UnappliedEntry::UnexpectedChunk(..)) => {}
                 Err(error) => return Err(error.into()),
             }

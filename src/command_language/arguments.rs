@@ -88,7 +88,7 @@ Exit status:
   2  wrong arguments or settings
   3  the node did not respond
   4  the plan needs approval, or the guard stops it
-  5  Tanist has no majority or no leader";
+  5  Tanist has no majority or no trio leader";
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Options for all commands")]

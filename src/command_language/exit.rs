@@ -22,7 +22,7 @@ pub enum ExitStatus {
     Unreachable = 3,
     /// Tanist's checks stopped the plan, or the plan waits for approval.
     Held = 4,
-    /// Tanist has no majority, or the node that answers knows no leader.
+    /// Tanist has no majority, or the node that answers knows no trio leader.
     NoQuorum = 5,
     /// What a shell reports after SIGPIPE. It is not 0, because the unread answer may be a no.
     ClosedOutput = 141,

@@ -407,7 +407,7 @@ fn write_process(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::Result
 
     page.number(
         "tanist_raft_has_leader",
-        "Whether this node knows a leader of the trio",
+        "Whether this node knows a trio leader",
         u32::from(status.leader.is_some()),
     )?;
     page.number(

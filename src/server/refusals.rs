@@ -30,7 +30,8 @@ impl RefusalCounter {
         std::mem::take(&mut *self.refusals())
     }
 
-    /// Wraps `answer`, and counts the approvals that the leader refuses because of who gives them.
+    /// Wraps `answer`, and counts the approvals that the trio leader refuses because of who gives
+    /// them.
     pub fn watch_approvals(&self, answer: Answer) -> Answer {
         let counter = self.clone();
         Arc::new(move |request: OperatorRequest| {

@@ -31,7 +31,7 @@ scenarios! {
     leader_with_a_stalled_disk_is_replaced: "examples/stalled-disk",
     leader_without_followers_is_replaced: "examples/followers-cut-off",
     failed_rack_is_replaced: "examples/rack-failure",
-    next_tanist_leader_does_the_failover: "examples/tanist-leader-dies",
+    next_trio_leader_does_the_failover: "examples/trio-leader-dies",
     too_many_failures_are_left_to_kafka: "examples/too-many-failures",
     single_reset_moves_nothing: "client-network/connections-reset-once",
     pause_file_stops_the_failover: "pause-and-resume/pause-file",

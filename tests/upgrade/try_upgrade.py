@@ -41,7 +41,7 @@ with running_trio(OLDER) as trio:
     replace(trio, 1, NEWER)
     wait_for("n1 to lead", lambda: is_led_by_n1(trio))
     trio.fail_over("b1")
-    assert show(trio, "A newer leader with two older followers:")["written_by"] == 1
+    assert show(trio, "A newer trio leader with two older followers:")["written_by"] == 1
     trio.heal()
 
     # The way back is still open.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::alert_rules::notifications::NotificationSender;
 use super::context::{ControllerOptions, Now, StepContext};
 use super::event::{Changed, CommittedRecord, Effect, Event, NodeRole, OperationId, PeerMessage};
-use super::leader::{Backlog, Leader};
 use super::observations::Observations;
 use super::planning::{Planned, RequestSender};
 use super::requests::changes::{
@@ -16,6 +15,7 @@ use super::requests::changes::{
 use super::requests::dry_run::order_dry_run;
 use super::requests::status::{maintenance, plans, show_plan, status};
 use super::state::{State, UnappliedEntry};
+use super::trio_leader::{Backlog, TrioLeader};
 use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
@@ -43,17 +43,17 @@ pub struct Controller {
     /// The replicated state. Only committed audit records change it.
     state: State,
     role: NodeRole,
-    /// What only the Raft leader needs. It is lost when this node stops leading.
-    leader: Option<Leader>,
-    /// Whether this node has led or followed a leader since it started. If not, all nodes may have
-    /// been down.
-    has_known_a_leader: bool,
+    /// What only the trio leader needs. It is lost when this node stops leading.
+    trio_leader: Option<TrioLeader>,
+    /// Whether this node has led or followed a trio leader since it started. If not, all nodes may
+    /// have been down.
+    has_known_a_trio_leader: bool,
     /// The audit record that the next committed entry completes, if the driver has decoded it.
     decoded: Option<Box<AuditRecord>>,
     /// When this node received the last audit record.
     last_record_seen_at: Timestamp,
-    /// When this node last stopped leading, or following a leader.
-    leader_lost_at: Timestamp,
+    /// When this node last stopped leading, or following a trio leader.
+    trio_leader_lost_at: Timestamp,
     last_operation: OperationId,
     notifications: NotificationSender,
     /// The effects of the current step.
@@ -73,11 +73,11 @@ impl Controller {
             observations: Observations::new(options.voters.clone(), tracker, options.pause_file),
             state,
             role: NodeRole::Leaderless(Term(0)),
-            leader: None,
-            has_known_a_leader: false,
+            trio_leader: None,
+            has_known_a_trio_leader: false,
             decoded: None,
             last_record_seen_at: Timestamp(u64::MAX),
-            leader_lost_at: Timestamp(0),
+            trio_leader_lost_at: Timestamp(0),
             last_operation: OperationId(0),
             notifications: NotificationSender::default(),
             effects: Vec::new(),
@@ -118,7 +118,7 @@ impl Controller {
     /// Takes one event and returns what the driver has to do.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         // Observe: committed audit records change the replicated state, other events the
-        // observations or the leader.
+        // observations or the trio leader.
         let is_tick = matches!(event, Event::Tick);
         let change = self.observe(now, event);
 
@@ -127,7 +127,7 @@ impl Controller {
             self.report(now);
         }
 
-        // Only the Raft leader does the rest.
+        // Only the trio leader does the rest.
         if change != Changed::Nothing
             && let (mut context, Some(leader)) = self.parts(now)
         {
@@ -137,8 +137,8 @@ impl Controller {
             leader.answer_operators(&mut context);
 
             // Decide, but never while audit records are being committed. The state does not show
-            // them yet, so the leader could open an incident twice, or make a second plan for the
-            // same failure (invariant 9). Little time is lost, because the commit of the last
+            // them yet, so the trio leader could open an incident twice, or make a second plan for
+            // the same failure (invariant 9). Little time is lost, because the commit of the last
             // record starts the next decision.
             if change >= Changed::Decision && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
@@ -151,9 +151,9 @@ impl Controller {
         }
 
         if is_tick {
-            // A leader sends only committed alerts. If it can commit nothing, people must hear of
-            // failures all the same.
-            let role = match &self.leader {
+            // A trio leader sends only committed alerts. If it can commit nothing, people must hear
+            // of failures all the same.
+            let role = match &self.trio_leader {
                 Some(leader) if leader.records.is_stuck(now.at) => {
                     NodeRole::Leaderless(leader.records.term)
                 }
@@ -168,7 +168,7 @@ impl Controller {
 
         // If nothing is urgent, there is time to decode an intent before its commit.
         if self.effects.is_empty()
-            && let Some(leader) = self.leader.as_mut()
+            && let Some(leader) = self.trio_leader.as_mut()
         {
             leader.records.decode_intent();
         }
@@ -179,7 +179,7 @@ impl Controller {
     /// Takes the time at which [`Self::step`] has returned, because the controller reads no clock.
     /// The simulator, whose steps take no time, need not call this.
     pub fn step_ended(&mut self, at: Timestamp) {
-        if let Some(leader) = &mut self.leader {
+        if let Some(leader) = &mut self.trio_leader {
             leader.pause_after_planning(at);
         }
     }
@@ -207,7 +207,7 @@ impl Controller {
         entry: &[u8],
     ) -> Option<impl FnOnce() -> Option<AuditRecord> + Send + use<>> {
         let is_decoded = self
-            .leader
+            .trio_leader
             .as_ref()
             .is_some_and(|leader| leader.records.has_decoded_intent());
         if is_decoded {
@@ -257,16 +257,16 @@ impl Controller {
         &self.observations.tracker
     }
 
-    /// Returns how much waits at this node. Nothing does if it is not the leader.
+    /// Returns how much waits at this node. Nothing does if it is not the trio leader.
     pub fn backlog(&self) -> Backlog {
-        self.leader
+        self.trio_leader
             .as_ref()
-            .map_or_else(Backlog::default, Leader::backlog)
+            .map_or_else(Backlog::default, TrioLeader::backlog)
     }
 
-    /// Returns what a phase may use, and the leader's part if this node leads.
-    fn parts(&mut self, now: Now) -> (StepContext<'_>, Option<&mut Leader>) {
-        let leader = self.leader.as_mut();
+    /// Returns what a phase may use, and the trio leader's part if this node leads.
+    fn parts(&mut self, now: Now) -> (StepContext<'_>, Option<&mut TrioLeader>) {
+        let leader = self.trio_leader.as_mut();
         let log_time = match &leader {
             Some(leader) => leader.records.log_time(now.at),
             None => self.state.last_record_at,
@@ -287,11 +287,11 @@ impl Controller {
         (context, leader)
     }
 
-    /// Passes an event to the leader. On other nodes, it changes nothing.
+    /// Passes an event to the trio leader. On other nodes, it changes nothing.
     fn lead(
         &mut self,
         now: Now,
-        observe: impl FnOnce(&mut Leader, &mut StepContext<'_>) -> Changed,
+        observe: impl FnOnce(&mut TrioLeader, &mut StepContext<'_>) -> Changed,
     ) -> Changed {
         match self.parts(now) {
             (mut context, Some(leader)) => observe(leader, &mut context),
@@ -332,7 +332,7 @@ impl Controller {
                 Changed::Nothing
             }
             Event::Committed { index, entry } => self.apply_committed(now, index, &entry),
-            Event::ProposalDropped => self.lead(now, Leader::proposal_dropped),
+            Event::ProposalDropped => self.lead(now, TrioLeader::proposal_dropped),
             Event::StepFinished { operation, result } => self.lead(now, |leader, context| {
                 leader.step_finished(context, operation, result)
             }),
@@ -392,7 +392,7 @@ impl Controller {
         }
 
         let change = self.apply_tracker_update(update);
-        change.max(self.lead(now, Leader::tick))
+        change.max(self.lead(now, TrioLeader::tick))
     }
 
     fn receive_observation(&mut self, now: Now, observation: &Observation) -> Changed {
@@ -427,9 +427,9 @@ impl Controller {
 
     /// Sends the probes that this node's tracker requests.
     fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Changed {
-        // Only the leader needs log end offsets. The brokers are busy with the failover, so the
-        // other nodes do not ask.
-        let leads = self.leader.is_some();
+        // Only the trio leader needs log end offsets. The brokers are busy with the failover, so
+        // the other nodes do not ask.
+        let leads = self.trio_leader.is_some();
         for probe in update.probes {
             if leads || !matches!(probe, ProbeRequest::Offsets { .. }) {
                 self.effects.push(Effect::Probe(probe));
@@ -460,7 +460,7 @@ impl Controller {
     }
 
     fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Changed {
-        let records = self.leader.as_mut().map(|leader| &mut leader.records);
+        let records = self.trio_leader.as_mut().map(|leader| &mut leader.records);
         let decoded = self.decoded.take().map(|record| *record);
         let applied = self.state.apply_predecoded(index, entry, |bytes| {
             decoded.or_else(|| records?.take_decoded_intent(bytes))
@@ -476,8 +476,8 @@ impl Controller {
                 self.record_committed(now, committed)
             }
             Ok(None) => Changed::Nothing,
-            // A repeated chunk, or the rest of an audit record whose leader was replaced. No node
-            // gets a record from it.
+            // A repeated chunk, or the rest of an audit record whose trio leader was replaced. No
+            // node gets a record from it.
             Err(
                 error @ UnappliedEntry::UnexpectedChunk(
                     _,
@@ -490,7 +490,7 @@ impl Controller {
                 Changed::Nothing
             }
             // Nodes of another release may apply this audit record. If this node skipped it, its
-            // state would differ from theirs, and as the leader it could decide differently
+            // state would differ from theirs, and as the trio leader it could decide differently
             // (invariant 1). So it stops.
             Err(error) => {
                 self.effects.push(Effect::Stop(error.to_string()));
@@ -499,7 +499,7 @@ impl Controller {
         }
     }
 
-    /// Stores an audit record that was just applied to the state, and passes it to the leader.
+    /// Stores an audit record that was just applied to the state, and passes it to the trio leader.
     fn record_committed(&mut self, now: Now, committed: CommittedRecord) -> Changed {
         let head = committed.head;
         let record = committed.record.clone();
@@ -532,8 +532,8 @@ impl Controller {
 
     /// Logs an alert on every node, because the node that wrote it may be down.
     ///
-    /// Before a node knows the leader, it only replays audit records from its own disk, which it
-    /// has logged before.
+    /// Before a node knows the trio leader, it only replays audit records from its own disk, which
+    /// it has logged before.
     fn log_alert(&mut self, record: &AuditRecord) {
         if matches!(self.role, NodeRole::Leaderless(_)) {
             return;
@@ -554,39 +554,39 @@ impl Controller {
         }
 
         if !matches!(before, NodeRole::Leaderless(_)) {
-            self.leader_lost_at = now.at;
+            self.trio_leader_lost_at = now.at;
         }
         self.stop_leading();
         match role {
             NodeRole::Leader(term) => {
-                let all_nodes_were_down = !self.has_known_a_leader;
-                self.has_known_a_leader = true;
+                let all_nodes_were_down = !self.has_known_a_trio_leader;
+                self.has_known_a_trio_leader = true;
 
-                let unrecorded = self.leader_lost_at.since(self.last_record_seen_at);
+                let unrecorded = self.trio_leader_lost_at.since(self.last_record_seen_at);
                 let (mut context, _) = self.parts(now);
-                self.leader = Some(Leader::new(
+                self.trio_leader = Some(TrioLeader::new(
                     &mut context,
                     term,
                     all_nodes_were_down,
                     unrecorded,
                 ));
             }
-            NodeRole::Follower { .. } => self.has_known_a_leader = true,
+            NodeRole::Follower { .. } => self.has_known_a_trio_leader = true,
             NodeRole::Leaderless(_) => {}
         }
 
         Changed::RunningPlan
     }
 
-    /// Drops the leader's part, and tells waiting operators that their audit records may or may not
-    /// be committed.
+    /// Drops the trio leader's part, and tells waiting operators that their audit records may or
+    /// may not be committed.
     ///
     /// A running plan is dropped too, even between two steps, because its intent allows requests
     /// only in its own Raft term (invariant 2). Kafka may then have carried out only a part of the
-    /// plan. The intent stays in the replicated state, so the next leader reads back what was done
-    /// and decides again (invariant 10).
+    /// plan. The intent stays in the replicated state, so the next trio leader reads back what was
+    /// done and decides again (invariant 10).
     fn stop_leading(&mut self) {
-        let Some(leader) = self.leader.take() else {
+        let Some(leader) = self.trio_leader.take() else {
             return;
         };
 
@@ -597,7 +597,7 @@ impl Controller {
         }
     }
 
-    /// Answers questions on every node, and leaves commands to the leader.
+    /// Answers questions on every node, and leaves commands to the trio leader.
     fn receive_request(
         &mut self,
         now: Now,
@@ -606,7 +606,7 @@ impl Controller {
     ) -> Changed {
         let role = self.role;
         let since_record = now.at.since(self.last_record_seen_at);
-        let own_alerts = self.notifications.sent_without_leader();
+        let own_alerts = self.notifications.sent_without_trio_leader();
         let (mut context, leader) = self.parts(now);
         if leader.is_none() {
             // Without audit records, the time of the log stands still on a node that does not lead.
@@ -645,10 +645,10 @@ impl Controller {
                 (None, None) => not_leading(&context, role),
             },
             body => match (body.rule().answered_by, leader) {
-                (AnsweredBy::LeadersController, Some(leader)) => {
+                (AnsweredBy::TrioLeadersController, Some(leader)) => {
                     return leader.receive_request(sender, request, None);
                 }
-                (AnsweredBy::LeadersController, None) => not_leading(&context, role),
+                (AnsweredBy::TrioLeadersController, None) => not_leading(&context, role),
                 // These requests only arrive here if the part that answers them is not ready.
                 (AnsweredBy::AuditLog, _) => {
                     OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
@@ -661,7 +661,7 @@ impl Controller {
         Changed::Nothing
     }
 
-    /// Answers questions with their plan, and leaves commands to the leader.
+    /// Answers questions with their plan, and leaves commands to the trio leader.
     fn receive_plan(
         &mut self,
         now: Now,

@@ -101,7 +101,7 @@ pub enum Event {
     OtherTrio(NodeId),
     /// This node has refused a second node with this name. Each attempt to connect repeats this.
     DuplicateNode(NodeId),
-    /// Another node stops, because its Raft log contradicts that of the leader.
+    /// Another node stops, because its Raft log contradicts that of the trio leader.
     PeerFaulted { from: NodeId, reason: String },
     /// This node has read the consumer groups. No failover depends on them.
     GroupsRead(GroupSummary),
@@ -129,7 +129,7 @@ impl From<FinishedJob> for Event {
 pub(super) enum Changed {
     /// Nothing that a phase waits for.
     Nothing,
-    /// Something that the running plan, an operator or a new leader waits for.
+    /// Something that the running plan, an operator or a new trio leader waits for.
     RunningPlan,
     /// Something that can change a decision.
     Decision,
@@ -153,12 +153,12 @@ pub struct PeerReport {
     #[serde(rename = "login_problems")]
     pub authentication_problems: AuthenticationProblems,
     pub pause_file: PauseFile,
-    /// What the leader should record about it.
+    /// What the trio leader should record about it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrecorded: Option<Box<Unrecorded>>,
     /// Its newest audit record. A comparison shows whether records were removed.
     pub head: ChainHead,
-    /// The digest of its own policy. Only the leader's policy applies.
+    /// The digest of its own policy. Only the trio leader's policy applies.
     pub policy: Digest,
     /// Whether its audit log is being rebuilt, and no audit record says so yet.
     pub history_rebuilt: bool,
@@ -202,13 +202,13 @@ pub enum PeerMessage {
     Report(Box<PeerReport>),
     /// The nodes disagree about this broker. The receiver pings it at once.
     Ping(BrokerId),
-    /// An operator's request, which the sender passes on to the leader. The ticket identifies the
-    /// operator's connection.
+    /// An operator's request, which the sender passes on to the trio leader. The ticket identifies
+    /// the operator's connection.
     Request {
         ticket: u64,
         request: Box<OperatorRequest>,
     },
-    /// The leader's response to the request with this ticket.
+    /// The trio leader's response to the request with this ticket.
     Answer {
         ticket: u64,
         answer: Box<OperatorResponse>,
@@ -306,7 +306,7 @@ pub enum Effect {
         /// Empty means the brokers and all topics.
         topics: BTreeSet<TopicId>,
     },
-    /// Transfer Raft leadership.
+    /// Transfer the trio leadership.
     TransferLeadership { to: NodeId },
     /// Ask the language model for a review. It learns only the brief.
     RequestReview {

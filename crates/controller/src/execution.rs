@@ -1,7 +1,8 @@
 //! The running plan: sends its steps one after the other, then verifies in Kafka what they did.
 //!
 //! It decides nothing. The plan and the results of the steps determine which step is next. If a
-//! step fails, the plan stops, and the leader makes a new plan from a new snapshot (invariant 9).
+//! step fails, the plan stops, and the trio leader makes a new plan from a new snapshot (invariant
+//! 9).
 
 mod lag_read;
 mod loss_count;
@@ -37,10 +38,11 @@ use tanist_model::kafka::lost_records::EpochEndsReading;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use verification::{MissingEffects, missing_effects, outcome_status};
 
-/// How often the leader reads the result back until it is as planned.
+/// How often the trio leader reads the result back until it is as planned.
 pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// When the leader stops reading the result back. Kafka's own failover would have ended by then.
+/// When the trio leader stops reading the result back. Kafka's own failover would have ended by
+/// then.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same for a change that lacks a response: to its step, or of the second broker that should
@@ -340,9 +342,9 @@ impl PlanExecution {
         }
 
         // Each broker responds from its own copy of the metadata, which may be behind. A missing
-        // effect therefore does not prove that a step has failed, and the leader reads again until
-        // a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a new
-        // plan would be based on the same old metadata. But no other plan can run meanwhile
+        // effect therefore does not prove that a step has failed, and the trio leader reads again
+        // until a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a
+        // new plan would be based on the same old metadata. But no other plan can run meanwhile
         // (invariant 9), so the shorter timeout applies if another failover is waiting.
         let missing = self.missing_effects(&result.metadata_views);
         let shows_result = missing.as_ref().is_some_and(MissingEffects::is_complete);
@@ -762,10 +764,10 @@ impl PlanExecution {
     /// Asks for the audit record that lets the next steps be sent. Its commit proves that this node
     /// still leads.
     ///
-    /// A leader that is cut off from the other nodes does not notice at once that they have elected
-    /// another one, and Kafka would carry out the requests of both. Such a leader cannot commit
-    /// this record. So it sends nothing after its present time limit, which is shorter than the
-    /// shortest election timeout (decision 2).
+    /// A trio leader that is cut off from the other nodes does not notice at once that they have
+    /// elected another one, and Kafka would carry out the requests of both. Such a trio leader
+    /// cannot commit this record. So it sends nothing after its present time limit, which is
+    /// shorter than the shortest election timeout (decision 2).
     fn extend(&mut self) -> Body {
         self.phase = ExecutionPhase::AwaitingExtension;
         Body::IntentExtended {
@@ -964,7 +966,7 @@ impl PlanExecution {
 /// Returns until when an audit record that is committed now lets steps be sent.
 ///
 /// The time counts from the proposal. A follower restarts its election timer when the audit record
-/// arrives, and the leader may learn of the commit much later (decision 2).
+/// arrives, and the trio leader may learn of the commit much later (decision 2).
 fn time_limit(now: Timestamp, valid_for: Duration, commit_time: Duration) -> Timestamp {
     now.plus(valid_for.saturating_sub(commit_time))
 }

@@ -1,5 +1,5 @@
-//! Transfers Raft leadership to a fitter node: if the leader cannot reach Kafka's controller, or is
-//! unhealthy itself.
+//! Transfers the trio leadership to a fitter node: if the present leader cannot reach Kafka's
+//! controller, or is unhealthy itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,28 +7,28 @@ use std::time::Duration;
 use super::context::StepContext;
 use super::records::{IncidentRef, RecordWriter};
 use super::transfer_target::{transfer_target, unfit_to_lead};
-use tanist_model::audit::record::{Body, LeaderFitness, UnfitToLead};
+use tanist_model::audit::record::{Body, TrioLeaderFitness, UnfitToLead};
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 
-/// How long a leader may be unhealthy while another node is healthy. After a short overload, the
-/// health score falls from 8 to below 4 in 5 s.
+/// How long a trio leader may be unhealthy while another node is healthy. After a short overload,
+/// the health score falls from 8 to below 4 in 5 s.
 ///
 /// The time does not count while all nodes are unhealthy, as they are while most brokers are down.
 /// When a broker returns, one node notices it first, and seems fitter for a moment. A transfer
 /// would then come at the worst time: that broker may now pass on a failover that it has held, and
-/// the next leader is slower to cancel it and never gets its response.
-const UNHEALTHY_LEADER_GRACE: Duration = Duration::from_secs(6);
+/// the next trio leader is slower to cancel it and never gets its response.
+const UNHEALTHY_TRIO_LEADER_GRACE: Duration = Duration::from_secs(6);
 
-/// How long the leader waits for its own response when brokers forward requests again: two
+/// How long the trio leader waits for its own response when brokers forward requests again: two
 /// readings. Another node often gets the first response, and a transfer would delay the failover
 /// that waits.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
-/// When the leader tries again if no node took over.
+/// When the trio leader tries again if no node took over.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// The leader's attempts to transfer its leadership.
+/// The trio leader's attempts to transfer its leadership.
 #[derive(Debug, Default)]
 pub(super) struct LeadershipTransfer {
     /// Since when this node has been unfit and another one fit.
@@ -52,7 +52,7 @@ impl LeadershipTransfer {
         let now = context.now.at;
         let limits = &context.options.policy.limits;
 
-        let fitness = leader_fitness(context);
+        let fitness = trio_leader_fitness(context);
         let why = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits));
         let target = transfer_target(me, &fitness, limits);
         self.were_all_unfit = why == Some(UnfitToLead::ControllerUnreachable)
@@ -67,7 +67,7 @@ impl LeadershipTransfer {
         // If only this node has lost the controller, it needs no grace: eight readings have failed
         // by now.
         let grace = if why == UnfitToLead::Unhealthy {
-            UNHEALTHY_LEADER_GRACE
+            UNHEALTHY_TRIO_LEADER_GRACE
         } else if self.were_all_unfit {
             FORWARDING_GRACE
         } else {
@@ -90,7 +90,7 @@ impl LeadershipTransfer {
 }
 
 /// Returns how fit each node is to lead, according to its latest report.
-fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> {
+fn trio_leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, TrioLeaderFitness> {
     let me = context.options.me;
     let now = context.now.at;
     let max_age = context.options.policy.limits.report_age_max;
@@ -109,7 +109,7 @@ fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> 
         let controller_ok_ago = peer
             .controller_ok_ago
             .map(|ago| truncate_to_ms(ago.saturating_add(age)));
-        let fitness = LeaderFitness {
+        let fitness = TrioLeaderFitness {
             local_health: peer.report.local_health,
             controller_ok_ago,
             changes_denied: peer.changes_denied,

@@ -1,5 +1,5 @@
-//! What a node asks the leader to record about it. The node repeats it in each report until the
-//! replicated state shows it, so that neither a lost message nor a new leader loses it.
+//! What a node asks the trio leader to record about it. The node repeats it in each report until
+//! the replicated state shows it, so that neither a lost message nor a new trio leader loses it.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) struct NodeRecords {
     pub(super) version: Option<NodeVersion>,
     /// `None` in simulated nodes, which have no settings file.
     pub(super) settings: Option<NodeSettings>,
-    /// The refusals for the next batch. A reported batch never changes, because the leader may
+    /// The refusals for the next batch. A reported batch never changes, because the trio leader may
     /// already be recording it.
     pub(super) refusals: Refusals,
     reported: Unrecorded,

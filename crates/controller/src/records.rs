@@ -1,8 +1,8 @@
-//! Writes the leader's audit records in batches, and answers the operators who wait for one.
+//! Writes the trio leader's audit records in batches, and answers the operators who wait for one.
 //!
-//! Only one batch is committed at a time. The leader therefore knows the index of each record when
-//! it proposes it, and can use the index of an incident's first record as the incident ID (decision
-//! 1).
+//! Only one batch is committed at a time. The trio leader therefore knows the index of each record
+//! when it proposes it, and can use the index of an incident's first record as the incident ID
+//! (decision 1).
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -26,17 +26,17 @@ use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::plan::{Origin, PlanDigest};
 use tanist_model::operator::access::Login;
 
-/// After this time without the commit of its batch, a leader counts as stuck.
+/// After this time without the commit of its batch, a trio leader counts as stuck.
 ///
 /// It still waits until Raft commits or drops the batch. A second batch would come from a state
 /// that lacks the first, and could start a second plan (invariant 9).
 const BATCH_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The audit records that the leader writes, from the queue to the commit.
+/// The audit records that the trio leader writes, from the queue to the commit.
 #[derive(Debug)]
 pub(super) struct RecordWriter {
     pub(super) term: Term,
-    /// Log time when this node became the leader, and the same moment on its own clock.
+    /// Log time when this node became the trio leader, and the same moment on its own clock.
     started_at: (LogTime, Timestamp),
     batch: Option<RecordBatch>,
     queue: VecDeque<QueuedRecord>,
@@ -88,7 +88,7 @@ struct WaitingOperator {
     answer: OperatorResponse,
 }
 
-/// A proposed intent, which the leader decodes while the other nodes store it.
+/// A proposed intent, which the trio leader decodes while the other nodes store it.
 ///
 /// The state must come from the committed bytes, because the record in memory can be more precise
 /// than they are. Decoding an intent for thousands of partitions (200 kB) takes 20 to 50 ms on a
@@ -111,8 +111,8 @@ impl RecordWriter {
         }
     }
 
-    /// Returns the log time: the time of the newest audit record before this leader, plus the time
-    /// since it began to lead.
+    /// Returns the log time: the time of the newest audit record before this trio leader, plus the
+    /// time since it began to lead.
     ///
     /// The time between that record and the election is left out, so a cool-down or a request for
     /// approval can last longer than its setting says. In return, no expiry depends on a wall
@@ -279,7 +279,7 @@ impl RecordWriter {
                 // Only one plan runs at a time (invariant 9). The guard knows only committed
                 // intents, so it can allow two plans in one round, although each was checked
                 // without the effects of the other. The second intent is dropped. After the outcome
-                // of the first, the leader decides again from a new snapshot.
+                // of the first, the trio leader decides again from a new snapshot.
                 self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 continue;
             }
@@ -371,7 +371,7 @@ impl RecordWriter {
         }
     }
 
-    /// Notes that a record of this leader is committed.
+    /// Notes that a record of this trio leader is committed.
     pub(super) fn committed(&mut self) {
         if let Some(batch) = self.batch.as_mut() {
             batch.records_left = batch.records_left.minus(1);
@@ -442,7 +442,7 @@ impl RecordWriter {
             .map(|operator| operator.sender)
     }
 
-    /// Returns whether this leader cannot record anything, for example because its disk hangs.
+    /// Returns whether this trio leader cannot record anything, for example because its disk hangs.
     pub(super) fn is_stuck(&self, now: Timestamp) -> bool {
         self.batch
             .as_ref()
@@ -478,8 +478,8 @@ impl RecordWriter {
     }
 }
 
-/// Returns the version of the audit records that the leader writes: the newest one that all nodes
-/// can read.
+/// Returns the version of the audit records that the trio leader writes: the newest one that all
+/// nodes can read.
 ///
 /// `committed` is the newest version in the log. All nodes could read it, even if one of them is
 /// down now.
@@ -563,7 +563,7 @@ mod tests {
             policy: Digest([0; 32]),
             incident: None,
             login: None,
-            body: Body::LeaderElected,
+            body: Body::TrioLeaderElected,
         };
 
         let bytes = to_canonical_bytes(&record).unwrap();

@@ -78,16 +78,17 @@ pub struct State {
     pub applied: RaftIndex,
     /// The log time of the newest audit record.
     pub last_record_at: LogTime,
-    /// When the present leader recorded its election.
+    /// When the present trio leader recorded its election.
     #[serde(default)]
-    pub leader_elected_at: LogTime,
+    #[serde(rename = "leader_elected_at")]
+    pub trio_leader_elected_at: LogTime,
     /// The newest version of an audit record so far.
     pub record_version: u16,
     /// The Kafka cluster that the trio watches.
     pub cluster_id: Option<ClusterId>,
-    /// The digest of the leader's policy.
+    /// The digest of the trio leader's policy.
     pub policy: Option<Digest>,
-    /// The leader's mode.
+    /// The trio leader's mode.
     pub mode: Option<Mode>,
     /// The settings of Tanist that people have changed.
     pub settings: ChangedSettings,
@@ -482,7 +483,7 @@ impl State {
             }
             Body::TrioRecovered { by, .. } => self.apply_recovery(record, by),
             Body::WriteOutage(outage) => self.note_write_outage(record, outage),
-            Body::LeaderElected => self.leader_elected_at = record.at,
+            Body::TrioLeaderElected => self.trio_leader_elected_at = record.at,
             Body::LeadershipTransferred { .. }
             | Body::IntentExtended { .. }
             | Body::FailedOverTogether(_) => {}

@@ -1,4 +1,4 @@
-//! Chooses the node that should take over the Raft leadership from an unfit leader.
+//! Chooses the node that should take over from an unfit trio leader.
 //!
 //! If all nodes have the same problem, for example because Kafka elects a controller, the
 //! leadership stays where it is.
@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tanist_failover::policy::{Limits, METADATA_LAG_AGE_MAX};
-use tanist_model::audit::record::{ChangesDenied, LeaderFitness, UnfitToLead};
+use tanist_model::audit::record::{ChangesDenied, TrioLeaderFitness, UnfitToLead};
 use tanist_model::basics::ids::NodeId;
 
-/// How recently the new leader must have reached the active controller: two readings and two
-/// reports. A node that reached it only a little later than the old leader has the same problem.
+/// How recently the new trio leader must have reached the active controller: two readings and two
+/// reports. A node that reached it only a little later than the old trio leader has the same
+/// problem.
 const CONTROLLER_OK_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns why this node should give up the leadership, if it should.
-pub(crate) fn unfit_to_lead(own: &LeaderFitness, limits: &Limits) -> Option<UnfitToLead> {
+pub(crate) fn unfit_to_lead(own: &TrioLeaderFitness, limits: &Limits) -> Option<UnfitToLead> {
     if own
         .controller_ok_ago
         .is_none_or(|ago| ago > METADATA_LAG_AGE_MAX)
@@ -33,7 +34,7 @@ pub(crate) fn unfit_to_lead(own: &LeaderFitness, limits: &Limits) -> Option<Unfi
 /// Returns the fittest node other than `me`. `None` if no other node is fit.
 pub(crate) fn transfer_target(
     me: NodeId,
-    fitness: &BTreeMap<NodeId, LeaderFitness>,
+    fitness: &BTreeMap<NodeId, TrioLeaderFitness>,
     limits: &Limits,
 ) -> Option<NodeId> {
     fitness
@@ -43,7 +44,7 @@ pub(crate) fn transfer_target(
         .map(|(node, _)| *node)
 }
 
-fn can_take_over(fitness: &LeaderFitness, limits: &Limits) -> bool {
+fn can_take_over(fitness: &TrioLeaderFitness, limits: &Limits) -> bool {
     fitness.local_health < limits.abstain_at_health_score
         && fitness.changes_denied == ChangesDenied::No
         && fitness
@@ -55,10 +56,10 @@ fn can_take_over(fitness: &LeaderFitness, limits: &Limits) -> bool {
 mod tests {
     use super::*;
 
-    fn fitness(local_health: u8, ms: Option<u64>) -> LeaderFitness {
+    fn fitness(local_health: u8, ms: Option<u64>) -> TrioLeaderFitness {
         let controller_ok_ago = ms.map(Duration::from_millis);
         let changes_denied = ChangesDenied::No;
-        LeaderFitness {
+        TrioLeaderFitness {
             local_health,
             controller_ok_ago,
             changes_denied,
@@ -82,7 +83,7 @@ mod tests {
         );
 
         assert_eq!(reason(4, Some(0)), Some(UnfitToLead::Unhealthy));
-        let denied = LeaderFitness {
+        let denied = TrioLeaderFitness {
             changes_denied: ChangesDenied::Yes,
             ..fitness(0, Some(0))
         };
@@ -118,7 +119,7 @@ mod tests {
         );
 
         assert_eq!(target(fitness(0, Some(1001)), fitness(0, None)), None);
-        let denied = LeaderFitness {
+        let denied = TrioLeaderFitness {
             changes_denied: ChangesDenied::Yes,
             ..fitness(0, Some(0))
         };

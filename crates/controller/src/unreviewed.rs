@@ -1,7 +1,7 @@
 //! The recorded plans about which the language model has not answered yet.
 //!
 //! A failover runs within milliseconds, when little is known about the failure. So the model is
-//! asked some seconds later. Every node keeps this list, so that a new Raft leader can ask again.
+//! asked some seconds later. Every node keeps this list, so that a new trio leader can ask again.
 //! It is no part of the replicated state, because one decision can have megabytes. A node that has
 //! caught up through a Raft snapshot therefore lacks the earlier entries.
 
@@ -38,7 +38,7 @@ pub(super) struct UnreviewedPlan {
     pub(super) wall_ms: u64,
     /// `None` until the plan has ended.
     pub(super) outcome: Option<OutcomeStatus>,
-    /// Whether this node has asked about it since it became the leader.
+    /// Whether this node has asked about it since it became the trio leader.
     pub(super) is_asked: bool,
 }
 
@@ -47,7 +47,7 @@ impl UnreviewedPlans {
     pub(super) fn note(&mut self, record: &AuditRecord) {
         self.plans
             .retain(|plan| record.at.since(plan.decision.snapshot.taken_at) < KEPT_FOR);
-        if matches!(record.body, Body::LeaderElected) {
+        if matches!(record.body, Body::TrioLeaderElected) {
             for plan in &mut self.plans {
                 plan.is_asked = false;
             }
@@ -90,7 +90,8 @@ impl UnreviewedPlans {
         }
     }
 
-    /// Returns whether a plan of this incident has run, and the leader has yet to ask about it.
+    /// Returns whether a plan of this incident has run, and the trio leader has yet to ask about
+    /// it.
     pub(super) fn has_unasked(&self, incident: IncidentId) -> bool {
         self.plans.iter().any(|plan| {
             plan.incident == incident && plan.stage == PlanStage::HasRun && !plan.is_asked

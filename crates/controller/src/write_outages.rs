@@ -1,8 +1,8 @@
 //! Keeps the account of each outage: when partitions stopped taking writes, and when all took them
 //! again. It looks at the partitions, whatever Tanist has planned or done.
 //!
-//! A failover must not wait for a pass over 200,000 partitions. So the leader only notes what it
-//! sees, and judges and records that when no plan runs.
+//! A failover must not wait for a pass over 200,000 partitions. So the trio leader only notes what
+//! it sees, and judges and records that when no plan runs.
 
 mod sighting;
 
@@ -28,7 +28,7 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 /// Each sighting keeps its metadata in memory, so a plan that hangs must not defer more of them.
 const DEFERRED_MAX: usize = 8;
 
-/// The outages that one leader watches, by their incident.
+/// The outages that one trio leader watches, by their incident.
 #[derive(Debug, Default)]
 pub(super) struct OutageAccounts {
     open: BTreeMap<Option<IncidentId>, Account>,
@@ -38,7 +38,7 @@ pub(super) struct OutageAccounts {
     counted_until: BTreeMap<Option<IncidentId>, Timestamp>,
     newest: Option<Sighting>,
     deferred: Vec<Sighting>,
-    /// When this leader first saw the cluster.
+    /// When this trio leader first saw the cluster.
     watched_since: Option<Timestamp>,
     /// When brokers confirmed the last plan. The regular metadata is less precise.
     verified_at: Timestamp,
@@ -49,21 +49,21 @@ struct Account {
     /// `outage.lasted` is the part before this time, which earlier leaders have seen.
     since: Timestamp,
     outage: WriteOutage,
-    /// When this leader noticed it, or last recorded it.
+    /// When this trio leader noticed it, or last recorded it.
     noted_at: Timestamp,
     /// Those that the last sighting showed, sorted.
     partitions: Vec<PartitionId>,
 }
 
 impl OutageAccounts {
-    /// Continues the outages that the last leader has left open. `unrecorded` is how long that
-    /// leader went on after its last audit record.
+    /// Continues the outages that the last trio leader has left open. `unrecorded` is how long that
+    /// trio leader went on after its last audit record.
     pub(super) fn take_over(state: &State, now: Timestamp, unrecorded: Duration) -> Self {
         let mut accounts = Self::default();
         for (incident, recorded_at, outage) in &state.write_outages {
             let mut outage = outage.clone();
             outage.lasted += state.last_record_at.since(*recorded_at) + unrecorded;
-            outage.unseen.insert(Unseen::WithoutLeader);
+            outage.unseen.insert(Unseen::WithoutTrioLeader);
             accounts.open.insert(
                 *incident,
                 Account {
@@ -84,7 +84,8 @@ impl OutageAccounts {
 
     /// Notes what the cluster looks like now. Must be called in each decision round.
     pub(super) fn look(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
-        // A new leader can have metadata from before a failover that has long ended the outage.
+        // A new trio leader can have metadata from before a failover that has long ended the
+        // outage.
         if self.newest.is_none() && snapshot.missing.contains(&MissingData::ClusterMetadata) {
             return;
         }
@@ -148,7 +149,7 @@ impl OutageAccounts {
                     ended_ago: Some(Duration::ZERO),
                     ..recorded.clone()
                 };
-                outage.unseen.insert(Unseen::WithoutLeader);
+                outage.unseen.insert(Unseen::WithoutTrioLeader);
                 outages.push((*incident, outage));
             }
         }
@@ -283,8 +284,8 @@ impl Account {
             Some((_, recorded_at, recorded)) => {
                 let has_changed = recorded.brokers != self.outage.brokers
                     || (recorded.beyond_help == 0 && self.outage.beyond_help > 0);
-                let is_of_earlier_leader = *recorded_at <= state.leader_elected_at;
-                (has_changed || is_of_earlier_leader) && quiet_for >= SHOWN_WITHIN
+                let is_of_earlier_trio_leader = *recorded_at <= state.trio_leader_elected_at;
+                (has_changed || is_of_earlier_trio_leader) && quiet_for >= SHOWN_WITHIN
             }
         }
     }

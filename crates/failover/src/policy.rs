@@ -48,8 +48,8 @@ pub struct Policy {
 }
 
 /// How soon after the proposal of its intent the first step of a plan must be sent. This is shorter
-/// than any election among the Tanist nodes (1 s), so that an old leader sends nothing after a new
-/// one has taken over.
+/// than any election among the Tanist nodes (1 s), so that an old trio leader sends nothing after a
+/// new one has taken over.
 pub const PLAN_VALID_FOR: Duration = ms(800);
 
 /// A reading of the brokers' metadata lag that is older than this does not count. It spans eight

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, PING_INTERVAL};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 
-/// How often a node judges the brokers and sends its report, and the leader decides, if nothing
-/// changes.
+/// How often a node judges the brokers and sends its report, and the trio leader decides, if
+/// nothing changes.
 pub const ROUND_INTERVAL: Duration = PING_INTERVAL;
 
 /// Signs of one failure reach the leader within this time. The pings that notice it are up to one

@@ -39,7 +39,7 @@ pub struct KafkaOptions {
     /// The ID of the cluster. If it is not set, the first cluster that responds is accepted.
     pub cluster: Option<ClusterId>,
     pub intervals: PollIntervals,
-    /// This node's role in the trio. Only a leader sends steps.
+    /// This node's role in the trio. Only the trio leader sends steps.
     pub role: watch::Receiver<NodeRole>,
 }
 

@@ -102,10 +102,10 @@ impl<N: Network> StepSender<N> {
             response_behind.and_then(|response| read_removals(response, &partitions))
         else {
             // Kafka has not confirmed the end of the failover, so the broker may still hold it and
-            // pass it on later. Tanist does not repeat it through another broker, and the leader
-            // watches these partitions (decision 5). Later steps use a new connection, because they
-            // would wait behind the held request. If the cancel is still waiting, a task keeps the
-            // old connection open for it, also after this step has ended.
+            // pass it on later. Tanist does not repeat it through another broker, and the trio
+            // leader watches these partitions (decision 5). Later steps use a new connection,
+            // because they would wait behind the held request. If the cancel is still waiting, a
+            // task keeps the old connection open for it, also after this step has ended.
             let open = OpenRequest {
                 partitions,
                 held_by: BTreeSet::from([forwarder.broker]),

@@ -206,8 +206,8 @@ impl<N: Network> StepSender<N> {
         join_all(attempts).map(drop).boxed()
     }
 
-    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after
-    /// the term has ended.
+    /// Applies one step for the trio leader of `term`. Sends nothing after `within` has passed or
+    /// after the term has ended.
     pub async fn apply(&self, step: &Step, term: Term, within: Duration) -> Applied {
         let lease = SendLease {
             term,

@@ -94,7 +94,7 @@ pub fn history() -> Vec<(RecordIndex, AuditRecord)> {
                 cluster: ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
             },
         ),
-        (1, None, Body::LeaderElected),
+        (1, None, Body::TrioLeaderElected),
         (2, None, Body::PolicyChanged { settings }),
         (
             127_040,

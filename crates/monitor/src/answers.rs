@@ -62,7 +62,7 @@ impl Monitor {
         self.readings.compare_timeouts(timeouts::BROKER)
     }
 
-    /// Answers the requests that [`RequestBody::rule`] leaves to the leader's monitor.
+    /// Answers the requests that [`RequestBody::rule`] leaves to the trio leader's monitor.
     ///
     /// `status` says what Tanist is doing and which brokers do not respond. A restart check needs
     /// metadata from after `asked_at`.

@@ -77,15 +77,15 @@ impl StoppedPartitions {
 
 impl Monitor {
     /// Adds to the controller's status what clients feel, and what they would feel next.
-    /// `leaders_impacts` are those of Tanist's leader, which alone knows whether followers still
-    /// fetch.
+    /// `trio_leaders_impacts` are those of the trio leader, which alone knows whether followers
+    /// still fetch.
     pub fn complete_status(
         &mut self,
         status: &mut StatusView,
-        leaders_impacts: Option<Vec<Impact>>,
+        trio_leaders_impacts: Option<Vec<Impact>>,
         now: Timestamp,
     ) {
-        status.impacts = leaders_impacts.unwrap_or_else(|| self.impacts(status, now));
+        status.impacts = trio_leaders_impacts.unwrap_or_else(|| self.impacts(status, now));
         status.at_risk = self.partitions_at_risk(status);
         if status.impacts.is_empty() {
             status.works_again_for = self

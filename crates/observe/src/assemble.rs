@@ -1,4 +1,4 @@
-//! Combines the nodes' reports and the leader's own readings into one snapshot.
+//! Combines the nodes' reports and the trio leader's own readings into one snapshot.
 //!
 //! All durations are rounded to milliseconds, so that an audit record contains exactly what the
 //! decision was based on.
@@ -41,7 +41,7 @@ pub struct SnapshotInputs<'a> {
     /// The latest report of each node, with the time of its arrival.
     pub reports: &'a BTreeMap<NodeId, (Timestamp, &'a Report)>,
     pub readings: &'a Readings,
-    /// See [`Snapshot::fresh_log_end_offsets`]. Only the Raft leader has any.
+    /// See [`Snapshot::fresh_log_end_offsets`]. Only the trio leader has any.
     pub fresh_log_end_offsets: &'a PerReplica<LogEndOffset>,
     pub constraints: &'a ActiveConstraints,
 }

@@ -1,7 +1,7 @@
 //! Reads the log end offsets of a failed leader's followers, so that lag can decide who takes over.
 //!
 //! The regular readings are up to 5 s old, and each broker is read at another moment. A follower
-//! that has just fallen behind looks healthy in them. So Tanist's leader asks all followers at once
+//! that has just fallen behind looks healthy in them. So the trio leader asks all followers at once
 //! at the first sign of a failure, while the nodes still vote (decision 4).
 //!
 //! A leader that still responds is asked too, for all its partitions. Since its last regular
@@ -48,7 +48,7 @@ const NEEDED_RESPONSE_MARGIN: Duration = Duration::from_millis(400);
 /// other.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The reads of one Raft leader.
+/// The reads of one trio leader.
 #[derive(Debug, Default)]
 pub struct FreshLogEndOffsets {
     /// The leaders that show signs of a failure, and whose followers were asked.

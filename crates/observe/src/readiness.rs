@@ -6,7 +6,7 @@ use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
 
-/// Returns what would keep this leader from replacing a broker that failed now.
+/// Returns what would keep this trio leader from replacing a broker that failed now.
 pub fn failover_obstacle(
     leader: NodeId,
     snapshot: &Snapshot,

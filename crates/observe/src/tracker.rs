@@ -86,7 +86,7 @@ impl BrokerTracker {
         self.policy.clone_from(&policy.detect);
     }
 
-    /// Checks anew whether clients write to unreachable brokers. Only Tanist's leader sends these
+    /// Checks anew whether clients write to unreachable brokers. Only the trio leader sends these
     /// probes, so a node that begins to lead has used them up without a response.
     pub fn renew_traffic_probes(&mut self) {
         for check in self.traffic_checks.values_mut() {

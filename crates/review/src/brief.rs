@@ -71,7 +71,7 @@ pub fn hindsight(
         return Vec::new();
     };
 
-    // Log time stands still while Tanist has no leader.
+    // Log time stands still while Tanist has no trio leader.
     let ago = duration_text(now.taken_at.since(decision.snapshot.taken_at));
     let mut statements = vec![match outcome {
         Some(status) => format!(

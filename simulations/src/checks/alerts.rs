@@ -16,7 +16,7 @@ const UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(60);
 const REPEATED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A node that is cut off sends alerts by itself, with what it knew last, because a repeated alert
-/// is better than a missing one. After this time with a healthy trio, only the leader sends.
+/// is better than a missing one. After this time with a healthy trio, only the trio leader sends.
 const ONE_SENDER_AFTER: Duration = Duration::from_secs(5);
 
 /// How long alerts may stay when everything is healthy again.

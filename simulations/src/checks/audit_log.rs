@@ -1,5 +1,5 @@
 //! Checks the audit log: records follow each other without gaps, log time never goes back, and a
-//! new leader forgets nothing.
+//! new trio leader forgets nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,9 +44,9 @@ impl Checks {
         self.check_rejections(scene, &kept.record)?;
         self.track_record(&kept.record);
         self.deleted_records.note_record(&kept.record);
-        if kept.record.body == Body::LeaderElected {
-            // Check a new leader before it decides anything: it must know what its predecessors
-            // left.
+        if kept.record.body == Body::TrioLeaderElected {
+            // Check a new trio leader before it decides anything: it must know what its
+            // predecessors left.
             self.check_replicated_state(scene, &scene.node_ids())?;
         }
 
@@ -117,7 +117,7 @@ impl Checks {
         Ok(())
     }
 
-    /// Keeps a second copy of the state that must survive a change of leader.
+    /// Keeps a second copy of the state that must survive a change of trio leader.
     fn track_record(&mut self, record: &AuditRecord) {
         match &record.body {
             Body::Paused { .. } => self.paused = Some(record.at),
@@ -233,8 +233,8 @@ impl Checks {
             )?;
         }
 
-        // A leader that takes over another leader's plan reads the state back first and has no
-        // timeline.
+        // A trio leader that takes over its predecessor's plan reads the state back first and has
+        // no timeline.
         let own = self.decided_by.get(&outcome.plan) == Some(&(record.written_by, record.term));
         let verified = outcome.timeline.iter().any(|mark| {
             matches!(

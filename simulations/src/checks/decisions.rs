@@ -87,7 +87,7 @@ impl Checks {
         }
     }
 
-    /// Returns all answers about an incident. There can be several: a leader that was replaced
+    /// Returns all answers about an incident. There can be several: a trio leader that was replaced
     /// without knowing it may ask about the same plan as its successor.
     fn reviews_of(
         &self,

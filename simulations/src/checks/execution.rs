@@ -42,7 +42,7 @@ pub(super) struct SentWrite {
 const SENT_WRITES_MAX: usize = 256;
 
 impl Checks {
-    /// Notes when a leader first sends each entry of its log.
+    /// Notes when a trio leader first sends each entry of its log.
     pub(crate) fn on_raft_message(
         &mut self,
         scene: Scene<'_>,
@@ -88,8 +88,8 @@ impl Checks {
         })
     }
 
-    /// Updates what a node may send. Only the leader that wrote an audit record gets its permits,
-    /// at the time of its own commit. Their time counts from the sending of the record.
+    /// Updates what a node may send. Only the trio leader that wrote an audit record gets its
+    /// permits, at the time of its own commit. Their time counts from the sending of the record.
     pub(super) fn update_permits(
         &mut self,
         scene: Scene<'_>,
@@ -128,8 +128,8 @@ impl Checks {
                 for permit in all.iter_mut().filter(|permit| permit.digest == *plan) {
                     permit.until = until(*valid_for);
                     permit.confirmed = true;
-                    // The leader has read back the step without a response, and all its partitions
-                    // are as intended.
+                    // The trio leader has read back the step without a response, and all its
+                    // partitions are as intended.
                     if let Some(number) = permit
                         .without_response
                         .filter(|number| is_step_done(*number, &permit.plan, steps))

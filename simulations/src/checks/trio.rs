@@ -14,7 +14,7 @@ use super::{Checks, Machine, Scene, Violation};
 
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// How long a replaced leader may act as leader before it hears of its successor.
+/// How long a replaced trio leader may act as leader before it hears of its successor.
 const TWO_LEADERS_MAX: Duration = Duration::from_secs(5);
 
 /// Pending requests for each broker: a few connections and some extra probes. A process also
@@ -237,7 +237,7 @@ impl Checks {
             scene.fail(
                 "S1",
                 None,
-                format!("two nodes have acted as leader for more than {TWO_LEADERS_MAX:?}"),
+                format!("two nodes have acted as trio leader for more than {TWO_LEADERS_MAX:?}"),
             )?;
         }
 

@@ -75,7 +75,7 @@ impl BugInjector {
         self.bug == InjectedBug::None
     }
 
-    /// Returns whether the leader adds missing nodes to the Raft group.
+    /// Returns whether the trio leader adds missing nodes to the Raft group.
     pub(super) fn updates_members(&self) -> bool {
         self.bug != InjectedBug::SingleNodeRaft
     }
@@ -92,8 +92,8 @@ impl BugInjector {
         std::mem::take(&mut self.injected_events)
     }
 
-    /// Returns the state that a node continues with after a change of leader, if the bug makes it
-    /// forget something.
+    /// Returns the state that a node continues with after a change of trio leader, if the bug makes
+    /// it forget something.
     pub(super) fn forget_state(&self, role: NodeRole, state: &State) -> Option<State> {
         if matches!(role, NodeRole::Leaderless(_)) {
             return None;

@@ -27,7 +27,7 @@ use tanist_review::user_message;
 use super::NodeSetup;
 use super::bug_injector::BugInjector;
 
-/// How often a leader compares the Raft members with the settings, in Raft ticks. Equals one
+/// How often a trio leader compares the Raft members with the settings, in Raft ticks. Equals one
 /// second.
 const MEMBER_CHECK_TICKS: u32 = 20;
 
@@ -299,7 +299,7 @@ impl Process {
                         self.queue.push_back(QueuedInput::RecordCommitted);
                     }
                 }
-                // The leader proposes the member change again later. No audit record is lost.
+                // The trio leader proposes the member change again later. No audit record is lost.
                 Output::Dropped { token, .. } if self.member_change == Some(token) => {}
                 Output::Dropped { .. } => self
                     .queue

@@ -175,7 +175,7 @@ pub enum Expectation {
     NothingSent,
     /// Check S16 holds for everything that was played so far.
     NeverWorse,
-    HasLeader,
+    HasTrioLeader,
     /// The highest level of the active alerts. `None` if there is none.
     AlertLevel(Option<AlertLevel>),
     /// How many alerts people have received so far. Updates do not count.
@@ -318,7 +318,7 @@ impl fmt::Display for Expectation {
             Self::NothingLost => f.write_str("nothing lost"),
             Self::NothingSent => f.write_str("nothing sent"),
             Self::NeverWorse => f.write_str("never worse"),
-            Self::HasLeader => f.write_str("a leader"),
+            Self::HasTrioLeader => f.write_str("a trio leader"),
             Self::AlertLevel(None) => f.write_str("no alert"),
             Self::AlertLevel(Some(AlertLevel::Information)) => f.write_str("only information"),
             Self::AlertLevel(Some(AlertLevel::Ticket)) => f.write_str("a ticket"),

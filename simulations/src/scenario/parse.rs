@@ -659,7 +659,7 @@ impl CommandParser {
             ["nothing", "lost"] => Expectation::NothingLost,
             ["nothing", "sent"] => Expectation::NothingSent,
             ["never", "worse"] => Expectation::NeverWorse,
-            ["a", "leader"] => Expectation::HasLeader,
+            ["a", "trio", "leader"] => Expectation::HasTrioLeader,
             ["a", "page"] => Expectation::AlertLevel(Some(AlertLevel::Page)),
             ["a", "ticket"] => Expectation::AlertLevel(Some(AlertLevel::Ticket)),
             ["only", "information"] => Expectation::AlertLevel(Some(AlertLevel::Information)),

@@ -32,7 +32,7 @@ pub(super) const EXPECTATIONS: [&str; 18] = [
     "nothing lost",
     "nothing sent",
     "never worse",
-    "a leader",
+    "a trio leader",
     "a page",
     "a ticket",
     "only information",

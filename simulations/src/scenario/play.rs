@@ -704,7 +704,7 @@ impl Player {
             Expectation::NothingLost => world.nothing_lost(),
             Expectation::NothingSent => world.statistics().change_requests == 0,
             Expectation::NeverWorse => return self.compare_with_kafka_alone(world),
-            Expectation::HasLeader => world.leader().is_some(),
+            Expectation::HasTrioLeader => world.leader().is_some(),
             Expectation::AlertLevel(level) => world.alert_level() == *level,
             Expectation::AlertCount(count) => world.alert_count() == *count,
             Expectation::NoIncident => !self.timeline.has_incidents(),

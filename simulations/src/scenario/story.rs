@@ -65,7 +65,7 @@ impl Story {
     pub(super) fn lines(&mut self, output: &CommandOutput, timeline: &Timeline) -> Vec<String> {
         let mut lines = Vec::new();
         for (at, event) in merge_isr_changes(&output.events) {
-            if let TimelineEvent::BecameLeader(..) = event {
+            if let TimelineEvent::BecameTrioLeader(..) = event {
                 let is_first = !std::mem::replace(&mut self.has_had_leader, true);
                 if is_first && self.node_details.is_some() {
                     continue;

@@ -156,7 +156,7 @@ impl Timeline {
             TimelineEvent::RecordCommitted(_, record) => {
                 record_text(record, &self.changes, &self.names)?
             }
-            TimelineEvent::BecameLeader(node, term) => {
+            TimelineEvent::BecameTrioLeader(node, term) => {
                 ("trio", format!("{node} leads term {term}"))
             }
             TimelineEvent::ProcessExited(node, reason) => {
@@ -271,7 +271,7 @@ fn record_text(
         ),
         Body::Restart { event, by, .. } => ("restart", restart_record(event, by).plain()),
         Body::Initialized { .. }
-        | Body::LeaderElected
+        | Body::TrioLeaderElected
         | Body::PolicyChanged { .. }
         | Body::RequestsRefused { .. }
         | Body::NodeSettingsChanged { .. }

@@ -260,7 +260,7 @@ impl World {
             }
             CheckEvent::RoleChanged(NodeRole::Leader(term)) => self
                 .timeline
-                .push((self.now, TimelineEvent::BecameLeader(node, term))),
+                .push((self.now, TimelineEvent::BecameTrioLeader(node, term))),
             CheckEvent::RoleChanged(NodeRole::Follower { .. } | NodeRole::Leaderless(_))
             | CheckEvent::StepFinished(..) => {}
             CheckEvent::RecordCommitted(kept) => {

@@ -1,7 +1,7 @@
 //! A simulated operator who regularly approves all pending plans and changes, and restarts brokers
 //! that run unregistered.
 //!
-//! Approving everything must never do harm. The operator only knows what Tanist's leader and
+//! Approving everything must never do harm. The operator only knows what the trio leader and
 //! Kafka's own tools show.
 
 use std::collections::BTreeSet;

@@ -27,7 +27,7 @@ const EXAMPLES: [(&str, &str); 8] = [
     example!("stalled-disk"),
     example!("followers-cut-off"),
     example!("rack-failure"),
-    example!("tanist-leader-dies"),
+    example!("trio-leader-dies"),
     example!("too-many-failures"),
 ];
 

@@ -406,7 +406,7 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
     let missing = configured.iter().filter(is_absent).map(|node| {
         format!(
             "{node} is not a member of the Tanist cluster yet: start it, and check that the \
-             leader's settings list it."
+             trio leader's settings list it."
         )
     });
 

@@ -174,7 +174,7 @@ fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
     let unavailable = |reason: &str| Err(PageUnavailable(reason.to_owned()));
     let Some(leader) = status.leader else {
         return unavailable(
-            "Tanist has no leader: at least two of its three nodes must reach each other.",
+            "Tanist has no trio leader: at least two of its three nodes must reach each other.",
         );
     };
 
@@ -191,7 +191,7 @@ fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
             .is_some_and(|last| status.audit.index >= last);
     if !has_caught_up {
         return unavailable(
-            "This node has not caught up with the audit records of Tanist's leader.",
+            "This node has not caught up with the audit records of the trio leader.",
         );
     }
 
@@ -211,7 +211,7 @@ mod tests {
     use tanist_model::answer::status::NodeView;
     use tanist_model::basics::ids::{NodeId, RecordIndex};
 
-    /// Returns the status of n1, which has all records of the leader n2.
+    /// Returns the status of n1, which has all records of the trio leader n2.
     fn follower() -> StatusView {
         let mut status = StatusView::empty();
         status.node = NodeId(1);

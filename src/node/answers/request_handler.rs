@@ -49,8 +49,8 @@ use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
 use tanist_text::render::{add_leadership, consumer_groups, past_partition};
 
-/// Limit for the answer of the leader's monitor, which needs a few milliseconds.
-const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limit for the answer of the trio leader's monitor, which needs a few milliseconds.
+const TRIO_LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A small model on a busy machine can need a minute. The person who has asked waits for two.
 const DRY_RUN_REVIEW_TIMEOUT: Duration = Duration::from_secs(90);
@@ -146,8 +146,8 @@ impl RequestHandler {
             RequestBody::RestartCheck(_) | RequestBody::RestartStatus => {
                 self.ask_controller(request).await
             }
-            body if body.rule().answered_by == AnsweredBy::LeadersMonitor => {
-                self.ask_leaders_monitor(request).await
+            body if body.rule().answered_by == AnsweredBy::TrioLeadersMonitor => {
+                self.ask_trio_leaders_monitor(request).await
             }
             RequestBody::Checkup => self.checkup(&request).await,
             RequestBody::TestAlerts { level } => {
@@ -308,7 +308,7 @@ impl RequestHandler {
     ) -> OperatorResponse {
         let body = RequestBody::Groups(GroupQuery::default());
         let groups = match self
-            .ask_leaders_monitor(OperatorRequest {
+            .ask_trio_leaders_monitor(OperatorRequest {
                 body,
                 ..request.clone()
             })
@@ -353,15 +353,15 @@ impl RequestHandler {
         })
     }
 
-    async fn ask_leaders_monitor(&self, request: OperatorRequest) -> OperatorResponse {
+    async fn ask_trio_leaders_monitor(&self, request: OperatorRequest) -> OperatorResponse {
         match tokio::time::timeout(
-            LEADERS_MONITOR_TIMEOUT,
+            TRIO_LEADERS_MONITOR_TIMEOUT,
             self.ask_controller(request.clone()),
         )
         .await
         {
-            // The leader may just have failed. This node knows everything except recent log end
-            // offsets and the consumer groups.
+            // The trio leader may just have failed. This node knows everything except recent log
+            // end offsets and the consumer groups.
             Err(_) | Ok(OperatorResponse::OutcomeUnknown) => self.ask_monitor(&request).await,
             Ok(answer) => answer,
         }
@@ -390,7 +390,7 @@ impl RequestHandler {
                     return NO_METADATA;
                 }
                 let body = RequestBody::Groups(GroupQuery { name: None, topics });
-                self.ask_leaders_monitor(OperatorRequest {
+                self.ask_trio_leaders_monitor(OperatorRequest {
                     body,
                     ..request.clone()
                 })
@@ -491,9 +491,9 @@ impl RequestHandler {
         }
     }
 
-    /// Asks Tanist's leader what clients feel now. Returns `None` if this node leads, or if the
-    /// leader does not respond soon.
-    async fn leaders_impacts(
+    /// Asks the trio leader what clients feel now. Returns `None` if this node leads, or if the
+    /// trio leader does not respond soon.
+    async fn trio_leaders_impacts(
         &self,
         request: &OperatorRequest,
         status: &StatusView,
@@ -503,7 +503,8 @@ impl RequestHandler {
             body: RequestBody::Impacts,
             ..request.clone()
         };
-        match tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request)).await {
+        match tokio::time::timeout(TRIO_LEADERS_MONITOR_TIMEOUT, self.ask_controller(request)).await
+        {
             Ok(OperatorResponse::Impacts(impacts)) => Some(impacts),
             _ => None,
         }
@@ -516,7 +517,7 @@ impl RequestHandler {
         request: &OperatorRequest,
     ) -> Result<Box<StatusView>, Box<OperatorResponse>> {
         let mut view = self.controller_status(request).await?;
-        let impacts = self.leaders_impacts(request, &view).await;
+        let impacts = self.trio_leaders_impacts(request, &view).await;
         self.monitor
             .with(|monitor| monitor.complete_status(&mut view, impacts, self.clock.now()));
         let authentication = self.kafka.authentication_problems();
@@ -599,7 +600,7 @@ impl RequestHandler {
             .await
     }
 
-    /// Answers the requests that need recent log end offsets, on the leader.
+    /// Answers the requests that need recent log end offsets, on the trio leader.
     pub(crate) async fn ask_monitor(&self, request: &OperatorRequest) -> OperatorResponse {
         if let RequestBody::Groups(query) = &request.body {
             return self.answer_about_groups(query.clone()).await;
@@ -659,7 +660,7 @@ impl RequestHandler {
         }
     }
 
-    /// Passes a request to this node's controller, or to the leader if it needs the leader.
+    /// Passes a request to this node's controller, or to the trio leader if it needs that node.
     pub(super) async fn ask_controller(&self, request: OperatorRequest) -> OperatorResponse {
         let timeout = request.body.rule().within;
         let (reply, answer) = oneshot::channel();

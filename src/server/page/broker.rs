@@ -181,7 +181,7 @@ fn answers(
                     b { "No." } " "
                     (with_controls(&render::restart_objections(view), visitor))
                 },
-                None => "Unknown, because Tanist has no leader or no current metadata.",
+                None => "Unknown, because Tanist has no trio leader or no current metadata.",
             } } }
             div { dt { "What happened" } " " dd { @match incident {
                 Some(open) => {

@@ -147,7 +147,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             "Not known: this node has no current metadata from Kafka.".to_owned(),
             "Nothing yet.",
         ),
-        // Without a leader, Tanist opens no incidents.
+        // Without a trio leader, Tanist opens no incidents.
         _ if data.status.quorum == Quorum::Lost && !silent.is_empty() => (
             format!(
                 "{} cannot reach {}.",
@@ -158,7 +158,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
         ),
         _ if data.status.quorum == Quorum::Lost => (
             "All brokers respond.".to_owned(),
-            "Nothing on this node, which has no leader.",
+            "Nothing on this node, which has no trio leader.",
         ),
         Urgency::Outage => (overview.headline.clone(), "It watches all brokers."),
         Urgency::Fine | Urgency::AtRisk | Urgency::Unknown => (

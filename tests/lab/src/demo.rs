@@ -73,10 +73,10 @@ async fn play(args: &DemoArgs) -> Result<(), LabError> {
 
     println!(
         "\n\
-         3  Tanist's leader is killed, then broker {second}, leader of {PARTITIONS} other \
+         3  The trio leader is killed, then broker {second}, leader of {PARTITIONS} other \
          partitions"
     );
-    testbed.kill_tanist_leader().await?;
+    testbed.kill_trio_leader().await?;
     testbed.failover(SECOND_FAILURE).await?;
 
     println!("\n4  Was a record lost?");

@@ -58,7 +58,7 @@ pub async fn answer_times(trio: &Trio, node: u8) -> Result<BTreeMap<String, Dura
 }
 
 /// Lets a hundred programs ask a follower for restart checks without a pause, and three people ask
-/// the leader for previews of a change. A node may refuse some of them.
+/// the trio leader for previews of a change. A node may refuse some of them.
 pub async fn crowd(trio: &Trio, leader: u8, span: Duration) -> Result<CrowdResult, LabError> {
     let client = http_client()?;
     let url = format!(

@@ -380,7 +380,7 @@ impl Trio {
 
             if clock::now() >= deadline {
                 return Err(LabError::Command {
-                    command: "wait for a leader of the trio".to_owned(),
+                    command: "wait for a trio leader".to_owned(),
                     output: self.log_tails(),
                 });
             }

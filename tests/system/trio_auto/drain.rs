@@ -132,9 +132,10 @@ async fn await_end(testbed: &AutoTestbed, node: u8, id: &str) {
     .await;
 }
 
-/// Returns the leader of the trio, and a node that follows it.
+/// Returns the trio leader, and a node that follows it.
 async fn leader_and_follower(testbed: &AutoTestbed) -> (u8, u8) {
-    let leader = u8::try_from(testbed.await_status("a leader", |_| true).await.node.0).unwrap();
+    let leader =
+        u8::try_from(testbed.await_status("a trio leader", |_| true).await.node.0).unwrap();
     (leader, if leader == 1 { 2 } else { 1 })
 }
 

@@ -199,7 +199,7 @@ impl OngoingFault {
 
         until("a minute to pass", async || {
             let status = testbed
-                .await_status("a status from the leader", |_| true)
+                .await_status("a status from the trio leader", |_| true)
                 .await;
             assert!(
                 is_wanted(&status),

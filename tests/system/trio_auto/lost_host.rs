@@ -47,7 +47,7 @@ type Pauses = BTreeMap<Activity, Pause>;
 /// Which host a case loses.
 #[derive(Clone, Copy)]
 enum Victim {
-    /// It has neither the active controller nor Tanist's leader.
+    /// It has neither the active controller nor the trio leader.
     Follows,
     /// It has both.
     Leads,
@@ -241,7 +241,7 @@ async fn start_clients(cluster: &Cluster, topic: &str, settings: &[(&str, u32)])
     .await
 }
 
-/// Returns the host to lose. Restarts Tanist's leader until there is such a host, because an
+/// Returns the host to lose. Restarts the trio leader until there is such a host, because an
 /// election cannot be controlled.
 async fn prepare_victim(testbed: &AutoTestbed, victim: Victim) -> Host {
     let trio = &testbed.trio;

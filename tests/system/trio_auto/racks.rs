@@ -37,7 +37,7 @@ async fn heal(testbed: &AutoTestbed, fault: &Fault, brokers: [BrokerId; 2]) {
 pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &AutoTestbed) {
     let loaded = load_topic(testbed, "two-racks").await;
     let status = testbed
-        .await_status("a status from the leader", |_| true)
+        .await_status("a status from the trio leader", |_| true)
         .await;
     let racks: BTreeSet<Rack> = status
         .brokers

@@ -306,7 +306,7 @@ impl AutoTestbed {
         Some(serde_json::from_value(answer.get("status")?.clone()).expect("can parse the status"))
     }
 
-    /// Waits until the status of the trio's leader meets a condition, and returns it.
+    /// Waits until the status of the trio leader meets a condition, and returns it.
     pub(crate) async fn await_status(
         &self,
         awaited: &str,

@@ -127,7 +127,7 @@ pub(crate) async fn lowered_throttle_postpones_the_failover_of_a_pause(testbed: 
     testbed.end(loaded).await;
 }
 
-/// Waits until the leader's forecast for a crash of the victim contains a word.
+/// Waits until the trio leader's forecast for a crash of the victim contains a word.
 pub(crate) async fn await_forecast(testbed: &AutoTestbed, word: &str) {
     until(&format!("a forecast with \"{word}\""), async || {
         forecast(testbed).await?.contains(word).then_some(())
@@ -135,7 +135,8 @@ pub(crate) async fn await_forecast(testbed: &AutoTestbed, word: &str) {
     .await;
 }
 
-/// Returns the leader's forecast for a crash of the victim, or `None` while there is no leader.
+/// Returns the trio leader's forecast for a crash of the victim, or `None` while there is no trio
+/// leader.
 async fn forecast(testbed: &AutoTestbed) -> Option<String> {
     let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
     let output = testbed

@@ -320,7 +320,7 @@ async fn balance_has_a_measured_effect(nodes: &TestTrio, leader: u8, follower: u
     assert!(after < before, "{effect}");
 }
 
-async fn change_survives_the_leader(nodes: &TestTrio, leader: u8, follower: u8, topic: &str) {
+async fn change_survives_the_trio_leader(nodes: &TestTrio, leader: u8, follower: u8, topic: &str) {
     // The node that leads the trio dies as soon as the change is approved. Another node carries
     // it out.
     let output = nodes
@@ -420,7 +420,7 @@ fn people_change_topics_while_clients_use_them() {
             (vec![3; 4], 4)
         );
 
-        change_survives_the_leader(&nodes, leader, follower, &topic).await;
+        change_survives_the_trio_leader(&nodes, leader, follower, &topic).await;
         assert_eq!(
             replicas_and_partitions(testbed, &topic).await,
             (vec![2; 4], 4)

@@ -106,7 +106,7 @@ pub(crate) async fn commit_as(group: &str, cluster: &Cluster, topic: &str) {
     .await;
 }
 
-/// Returns `None` until the leader has read the groups.
+/// Returns `None` until the trio leader has read the groups.
 pub(crate) async fn groups(nodes: &TestTrio, id: u8) -> Option<GroupsView> {
     let answer = nodes
         .run_command(id, &["groups", "-o", "json"])

@@ -45,7 +45,7 @@ fn blocked_logs_delay_no_failover_and_show_it_later() {
         let mut logs = Vec::new();
         for words in [
             "this node leads the trio",
-            "this node follows the leader",
+            "this node follows the trio leader",
             "kind=\"decided\"",
             "plan{id=",
             "}:kafka_request{api=",

@@ -189,7 +189,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
                 .filter(|(status, _)| *status == 503)
         });
         assert!(
-            reason.await.1.contains("Tanist has no leader"),
+            reason.await.1.contains("Tanist has no trio leader"),
             "n{leader} is dead"
         );
 

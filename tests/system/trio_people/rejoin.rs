@@ -175,12 +175,14 @@ fn leader_hands_over_on_sigterm() {
         nodes.trio.signal(leader, Signal::SIGTERM).unwrap();
         let next = nodes.another_leads(follower, leader).await;
 
-        // An election also gives a new leader, but the old one does not live to follow it.
+        // An election also gives a new trio leader, but the old one does not live to follow it.
         let transfer = format!("transferring the Raft leadership to n{next}");
-        until("the old leader to follow", PATIENCE, async || {
+        until("the old trio leader to follow", PATIENCE, async || {
             let log = fs::read_to_string(nodes.trio.log_file(leader).unwrap()).unwrap();
             let (_, later) = log.split_once(&transfer)?;
-            later.contains("this node follows the leader").then_some(())
+            later
+                .contains("this node follows the trio leader")
+                .then_some(())
         })
         .await;
         nodes

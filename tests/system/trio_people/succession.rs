@@ -1,4 +1,4 @@
-//! The trio's leader dies while it handles a failure. Another node must finish the work.
+//! The trio leader dies while it handles a failure. Another node must finish the work.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::testbed::{BEFORE_KAFKA, PATIENCE, PeopleTestbed, VICTIM, until, with_
 const ANOTHER_LEADS_WITHIN: Duration = Duration::from_secs(3);
 const NOTHING_OPEN_WITHIN: Duration = Duration::from_secs(15);
 
-/// When the trio's leader is killed.
+/// When the trio leader is killed.
 #[derive(Debug, Clone, Copy)]
 enum Moment {
     /// This long after the broker: before or during the decision.
@@ -23,7 +23,7 @@ enum Moment {
     /// After the intent is committed, but before Kafka gets the request. It waits in a proxy.
     Intended,
     /// After Kafka has executed the request, but before the other nodes know the outcome. The
-    /// leader is cut off from them.
+    /// trio leader is cut off from them.
     Moved,
 }
 
@@ -59,7 +59,7 @@ impl InitialState {
         fault: Instant,
     ) -> Option<Value> {
         if let Moment::After(later) = moment {
-            // This is not a wait for a condition: the test varies when the leader dies.
+            // This is not a wait for a condition: the test varies when the trio leader dies.
             tokio::time::sleep_until((fault + later).into()).await;
             return None;
         }
@@ -101,8 +101,8 @@ fn is_in_flight(plan: &Value) -> bool {
     plan["state"] == "in_flight"
 }
 
-/// Waits until another node leads and no plan is in flight. Returns the new leader, and how long
-/// the change took.
+/// Waits until another node leads and no plan is in flight. Returns the new trio leader, and how
+/// long the change took.
 async fn await_new_leader(
     nodes: &TestTrio,
     dead: u8,
@@ -137,7 +137,7 @@ fn intents_and_outcomes(records: &[Value]) -> (usize, usize) {
     )
 }
 
-/// Checks that the new leader has recorded one outcome for the open plan. Returns its status.
+/// Checks that the new trio leader has recorded one outcome for the open plan. Returns its status.
 fn closed_once_by(records: &[Value], digest: &Value, next: u8) -> Value {
     let outcomes: Vec<&Value> = records
         .iter()
@@ -161,9 +161,9 @@ fn closed_once_by(records: &[Value], digest: &Value, next: u8) -> Value {
     outcome["status"].clone()
 }
 
-/// Kills the broker and then the trio's leader. Another node must become leader and finish all
+/// Kills the broker and then the trio leader. Another node must become leader and finish all
 /// plans.
-async fn lose_the_leader(
+async fn lose_the_trio_leader(
     testbed: &PeopleTestbed,
     nodes: &TestTrio,
     topic: TopicView,
@@ -195,7 +195,7 @@ async fn lose_the_leader(
         assert_eq!(
             intents_and_outcomes(&records),
             (1, 0),
-            "one plan must be open when the leader dies: {records:#?}"
+            "one plan must be open when the trio leader dies: {records:#?}"
         );
     }
 
@@ -272,7 +272,7 @@ fn new_leader_finishes_the_plan_of_a_killed_leader() {
         ] {
             let topic = testbed.topic().await;
             let trio = TestTrio::open(testbed, options("auto")).await;
-            lose_the_leader(testbed, &trio, topic, moment).await;
+            lose_the_trio_leader(testbed, &trio, topic, moment).await;
             testbed.heal().await;
         }
     });

@@ -192,7 +192,8 @@ impl TestTrio {
             .count()
     }
 
-    /// Waits until the node `asked` follows another leader than `before`. Returns the new leader.
+    /// Waits until the node `asked` follows another trio leader than `before`. Returns the new
+    /// leader.
     pub(crate) async fn another_leads(&self, asked: u8, before: u8) -> u8 {
         until("another node to lead", PATIENCE, async || {
             let leader = self.status(asked).await?["leader"].as_u64()?;

@@ -7,8 +7,8 @@ use tanist_lab::trio::NODE_IDS;
 use crate::test_trio::{TestTrio, is_done, kind, options};
 use crate::testbed::{BEFORE_KAFKA, PeopleTestbed, with_testbed};
 
-/// Cuts the leader off from Kafka. Another node must become leader for this `reason`, and handle
-/// the next failure.
+/// Cuts the trio leader off from Kafka. Another node must become leader for this `reason`, and
+/// handle the next failure.
 async fn leadership_is_transferred(testbed: &PeopleTestbed, fault: &str, reason: &str) {
     let topic = testbed.topic().await;
     let nodes = TestTrio::open(testbed, options("auto")).await;
@@ -63,7 +63,10 @@ async fn leadership_is_transferred(testbed: &PeopleTestbed, fault: &str, reason:
     let fault_at = testbed.freeze_victim();
     let took = testbed.recovered(&topic, fault_at).await;
     println!("acks=all after {took:?}");
-    assert!(took < BEFORE_KAFKA, "the new leader must act: {took:?}");
+    assert!(
+        took < BEFORE_KAFKA,
+        "the new trio leader must act: {took:?}"
+    );
     let done = nodes.await_record(next, "an outcome", is_done).await;
     assert_eq!(done["record"]["written_by"], next, "{done:#}");
     testbed.cluster.heal(&fault).unwrap();

@@ -14,8 +14,8 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::node::ComparedSetting;
 
-/// How long a node without a leader leaves the alerts to the next leader. An election takes about a
-/// second.
+/// How long a node without a trio leader leaves the alerts to the next one. An election takes about
+/// a second.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The alerts that this node sends.
@@ -23,8 +23,8 @@ const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct NotificationSender {
     /// What the driver was told last: all active alerts, or `None` while another node sends them.
     published: Option<BTreeMap<String, Notification>>,
-    /// Without a leader, nothing can be recorded. This node then finds out by itself which alerts
-    /// are active.
+    /// Without a trio leader, nothing can be recorded. This node then finds out by itself which
+    /// alerts are active.
     leaderless: Option<Leaderless>,
 }
 
@@ -36,21 +36,21 @@ struct Leaderless {
 }
 
 impl NotificationSender {
-    /// Publishes the active alerts if they have changed. The leader sends them. Without a majority,
-    /// the reachable node with the lowest ID does. If that node has no receivers, another one
-    /// stands in for it.
+    /// Publishes the active alerts if they have changed. The trio leader sends them. Without a
+    /// majority, the reachable node with the lowest ID does. If that node has no receivers, another
+    /// one stands in for it.
     pub(crate) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
-        // Raft stands still while this node's disk hangs, so it can name a leader that is long
+        // Raft stands still while this node's disk hangs, so it can name a trio leader that is long
         // gone. Reports need no disk.
         let role = match role {
-            NodeRole::Follower { term, .. } if !reaches_leader(context) => {
+            NodeRole::Follower { term, .. } if !reaches_trio_leader(context) => {
                 NodeRole::Leaderless(term)
             }
             _ => role,
         };
 
         let state = context.state;
-        let own = self.alerts_without_leader(context, role);
+        let own = self.alerts_without_trio_leader(context, role);
         let alerts = match role {
             NodeRole::Leader(_) => Some(&state.alerts),
             NodeRole::Follower { leader, .. } => {
@@ -71,15 +71,15 @@ impl NotificationSender {
         }
     }
 
-    /// Returns the alerts that this node sends although no leader can record them.
-    pub(crate) fn sent_without_leader(&self) -> Option<Vec<Notification>> {
+    /// Returns the alerts that this node sends although no trio leader can record them.
+    pub(crate) fn sent_without_trio_leader(&self) -> Option<Vec<Notification>> {
         match (&self.leaderless, &self.published) {
             (Some(_), Some(alerts)) => Some(alerts.values().cloned().collect()),
             _ => None,
         }
     }
 
-    fn alerts_without_leader(
+    fn alerts_without_trio_leader(
         &mut self,
         context: &mut StepContext<'_>,
         role: NodeRole,
@@ -117,7 +117,7 @@ impl NotificationSender {
 }
 
 /// Returns whether a reachable node reports that it leads.
-fn reaches_leader(context: &StepContext<'_>) -> bool {
+fn reaches_trio_leader(context: &StepContext<'_>) -> bool {
     context
         .reachable_nodes()
         .filter_map(|node| context.observations.reports.get(&node))

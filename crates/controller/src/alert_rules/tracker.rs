@@ -21,8 +21,8 @@ use tanist_text::render::answer::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 /// A problem that was absent for less than this has lasted all the time.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
-/// A new leader must watch consumer groups for up to this long to see that one has stopped. Until
-/// then, it keeps the alerts about groups that it has taken over.
+/// A new trio leader must watch consumer groups for up to this long to see that one has stopped.
+/// Until then, it keeps the alerts about groups that it has taken over.
 const GROUPS_JUDGED_WITHIN: Duration = Duration::from_mins(10);
 
 /// If a problem returns after this time, its alert is about a new failure. A failure that changes
@@ -238,10 +238,10 @@ impl AlertTracker {
             .collect();
 
         let first_check_at = *self.first_check_at.get_or_insert(now.at);
-        let is_new_leader = now.at.since(first_check_at) < GROUPS_JUDGED_WITHIN;
+        let is_new_trio_leader = now.at.since(first_check_at) < GROUPS_JUDGED_WITHIN;
         for alert in gone {
             let is_inherited = !self.alerts.contains_key(&alert.key);
-            if is_new_leader
+            if is_new_trio_leader
                 && is_inherited
                 && [GROUPS_STOPPED, GROUPS_RETENTION].contains(&alert.key.as_str())
             {
@@ -410,7 +410,8 @@ impl AlertTracker {
         now.since(self.times(now, key).justified_at) >= END_AFTER
     }
 
-    /// A new leader does not know the times of the alerts that it takes over, so they begin now.
+    /// A new trio leader does not know the times of the alerts that it takes over, so they begin
+    /// now.
     fn times(&mut self, now: Timestamp, key: &str) -> &mut AlertTimes {
         self.alerts.entry(key.to_owned()).or_insert(AlertTimes {
             justified_at: now,

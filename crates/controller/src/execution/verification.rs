@@ -258,7 +258,7 @@ fn serves_nothing(broker: BrokerId, metadata: &ClusterMetadata) -> bool {
     })
 }
 
-/// Returns the outcome of an earlier leader's plan, according to the present metadata.
+/// Returns the outcome of an earlier trio leader's plan, according to the present metadata.
 pub(crate) fn reconciled_outcome(
     plan: &Plan,
     digest: PlanDigest,
@@ -296,15 +296,15 @@ pub(crate) fn reconciled_outcome(
         open_requests,
     };
 
-    // Only the earlier leader knew how much of the limit its elections have used.
+    // Only the earlier trio leader knew how much of the limit its elections have used.
     if outcome.changed_something() && plan.elections().next().is_some() {
         outcome.excess_records = EXCESS_RECORDS_MAX;
     }
     outcome
 }
 
-/// Returns the fast failovers that an earlier leader may have sent, one for each failed broker.
-/// Only that leader knew through which broker, and whether Kafka has responded.
+/// Returns the fast failovers that an earlier trio leader may have sent, one for each failed
+/// broker. Only that trio leader knew through which broker, and whether Kafka has responded.
 fn possible_requests(plan: &Plan, metadata: &ClusterMetadata) -> Vec<OpenRequest> {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let held_by: BTreeSet<BrokerId> = metadata
@@ -369,8 +369,8 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
 /// Returns the result of a step that may have been sent, according to the metadata.
 fn observed_status(step: &Step, metadata: &ClusterMetadata) -> StepStatus {
     match &step.action {
-        // The change itself finds out how far it got, and only the earlier leader knows whether it
-        // has run a command.
+        // The change itself finds out how far it got, and only the earlier trio leader knows
+        // whether it has run a command.
         Action::Change(_) | Action::Isolate { .. } => StepStatus::NoResponse,
         // A broker without partitions may only be fenced, so its registration has to show it.
         Action::Unregister { broker } => {

@@ -1,7 +1,7 @@
 //! Judges whether a broker that has failed can lead again.
 //!
 //! A canary partition is part of the broker's replicated status, and not of the plan that moved it.
-//! So it is still judged if that plan gives way to a failover, or if another node becomes Tanist's
+//! So it is still judged if that plan gives way to a failover, or if another node becomes the trio
 //! leader.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -193,7 +193,7 @@ pub(crate) struct DecisionContext<'a, 'b> {
     pub(crate) records: &'a mut RecordWriter,
     pub(crate) memories: &'a mut IncidentMemories,
     pub(crate) transient_findings: &'a mut TransientFindings,
-    /// When the last plan of this leader ended.
+    /// When the last plan of this trio leader ended.
     pub(crate) plan_ended_at: Option<Timestamp>,
 }
 
@@ -280,7 +280,7 @@ impl DecisionContext<'_, '_> {
     /// the last one.
     ///
     /// Such metadata may still show the failed broker as the leader, and the needless plan could
-    /// use up an attempt (decision 6). The wait is short, because the leader requests a new
+    /// use up an attempt (decision 6). The wait is short, because the trio leader requests a new
     /// metadata when the outcome is committed. It ends after `metadata_age_max` at the latest: the
     /// guard then says that the metadata is too old for any plan.
     pub(crate) fn predates_last_plan(&self) -> bool {
@@ -595,8 +595,8 @@ impl DecisionContext<'_, '_> {
             return self.write_inaction(incident, proposal, why);
         };
 
-        // Each node forgets a removed broker when it reads the metadata, perhaps before the leader
-        // does. The votes then end, but the audit record would say that Tanist waits for the
+        // Each node forgets a removed broker when it reads the metadata, perhaps before the trio
+        // leader does. The votes then end, but the audit record would say that Tanist waits for the
         // broker.
         if matches!(&why, Inaction::NothingToDo(kind) if kind.is_failure())
             && is_unlisted_and_silent(broker, self.snapshot)
@@ -635,7 +635,7 @@ impl DecisionContext<'_, '_> {
     /// they were.
     ///
     /// The failed broker can be healthy again while another broker still holds the request of its
-    /// failover (decision 5). Without the outage, the leader would stop watching that request,
+    /// failover (decision 5). Without the outage, the trio leader would stop watching that request,
     /// and the guard would no longer hold back changes of its partitions. The incident can close
     /// once `open_requests.rs` has recorded the end of the request.
     pub(super) fn close_incident(

@@ -1,4 +1,4 @@
-//! What the Raft leader remembers about an incident. The next leader starts without it.
+//! What the trio leader remembers about an incident. The next one starts without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,7 +41,7 @@ const UNWRITTEN_MIN: Duration = Duration::from_secs(1);
 /// The memories of all incidents.
 pub(crate) type IncidentMemories = BTreeMap<IncidentId, IncidentMemory>;
 
-/// What the Raft leader remembers about one incident.
+/// What the trio leader remembers about one incident.
 #[derive(Debug, Default)]
 pub(crate) struct IncidentMemory {
     /// Limits how often "did not act" is recorded.
@@ -55,7 +55,7 @@ pub(crate) struct IncidentMemory {
     last_plan: Option<(PlanDigest, Timestamp, Duration)>,
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
-    /// Since when this leader has seen the broker lead its canary partition.
+    /// Since when this trio leader has seen the broker lead its canary partition.
     pub(super) canary_watched_since: Option<Timestamp>,
     /// When it next reads the log end offsets of that partition. Each response can cause a decision
     /// round.

@@ -1,10 +1,10 @@
 //! Watches the requests of fast failovers that can still cost replicas.
 //!
 //! The cancel behind such a request is usually enough. But a broker can die between the two, a new
-//! leader has lost the connection, and Kafka refuses to cancel while the ISR is empty. So until no
-//! broker can hold the request any more, the leader reads Kafka's reassignments and cancels each
-//! removal of the failed broker (decision 5). Meanwhile, the guard holds back other changes of
-//! these partitions.
+//! trio leader has lost the connection, and Kafka refuses to cancel while the ISR is empty. So
+//! until no broker can hold the request any more, the trio leader reads Kafka's reassignments and
+//! cancels each removal of the failed broker (decision 5). Meanwhile, the guard holds back other
+//! changes of these partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +36,7 @@ const LIST_INTERVAL: Duration = Duration::from_millis(500);
 /// By then, the brokers' metadata shows whether the request has removed a replica.
 const VISIBLE_AFTER: Duration = Duration::from_secs(1);
 
-/// What this leader has seen of the open requests. The next leader begins again, which only takes
+/// What this trio leader has seen of the open requests. The next one begins again, which only takes
 /// longer.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRequests {
@@ -180,8 +180,8 @@ impl Watch {
     /// that.
     ///
     /// Kafka may have run the request at the last moment, and older readings do not show a removal
-    /// that it started. If the leader recorded the end on such readings, it would stop watching,
-    /// and Kafka would delete the replica.
+    /// that it started. If the trio leader recorded the end on such readings, it would stop
+    /// watching, and Kafka would delete the replica.
     fn visible_end(&self, round: &DecisionContext<'_, '_>) -> Option<RequestEnd> {
         let (ended_at, why) = self.ended?;
         let readings = round.step.observations.tracker.readings();

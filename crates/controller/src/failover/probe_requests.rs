@@ -1,4 +1,4 @@
-//! Extra probes that the leader requests because a decision waits for them.
+//! Extra probes that the trio leader requests because a decision waits for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,14 +16,14 @@ use tanist_model::failover::snapshot::Snapshot;
 /// as often.
 const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the leader waits for requested metadata before it asks other brokers. A healthy
+/// How long the trio leader waits for requested metadata before it asks other brokers. A healthy
 /// broker has responded by then.
 const METADATA_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// In a large cluster, it waits this long for each partition. Requests would pile up otherwise.
 const METADATA_WAIT_PER_PARTITION: Duration = Duration::from_micros(10);
 
-/// The extra probes that the leader requested last.
+/// The extra probes that the trio leader requested last.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeRequests {
     /// When all nodes were asked to ping a broker about which they disagree.
@@ -125,9 +125,9 @@ impl ProbeRequests {
 
     /// Requests the metadata that shows whether a broker has crashed or was shut down.
     ///
-    /// A node requests it by itself when a broker refuses its connection. The leader requests it if
-    /// the other nodes saw the failure first, or if the response was lost. Each request goes to
-    /// other brokers than the last one.
+    /// A node requests it by itself when a broker refuses its connection. The trio leader requests
+    /// it if the other nodes saw the failure first, or if the response was lost. Each request goes
+    /// to other brokers than the last one.
     fn request_metadata(
         &mut self,
         context: &mut StepContext<'_>,

@@ -62,7 +62,7 @@ pub(super) enum ReviewWait {
     Ended(ReviewOutcome),
 }
 
-/// Asks for a review of a plan that has not begun, unless this leader has asked already.
+/// Asks for a review of a plan that has not begun, unless this trio leader has asked already.
 pub(crate) fn request_review_once(
     context: &mut StepContext<'_>,
     memories: &mut IncidentMemories,
@@ -369,7 +369,7 @@ pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
 /// Lets the first failover of a failure wait for its review, if the operator wants that.
 ///
 /// Clients cannot write meanwhile, so the wait has two limits. `llm.failover_waits` counts from a
-/// committed audit record, so neither a new plan nor a new Raft leader prolongs it. And it ends
+/// committed audit record, so neither a new plan nor a new trio leader prolongs it. And it ends
 /// when the failure has lasted for half of `replica.lag.time.max.ms`: after the whole time, a
 /// leader that is cut off has dropped its followers from the ISR, so they cannot be elected any
 /// more.
@@ -431,10 +431,11 @@ pub(super) fn urgent_plan_wait(
 
 /// Returns whether the next decision round would be too late.
 fn must_stop_waiting(context: &StepContext<'_>, outage: &BrokerOutage) -> bool {
-    // Log time stands still from a leader's last audit record until the next one's election. So a
-    // new leader does not know for how long clients have waited, and must not add to that.
+    // Log time stands still from a trio leader's last audit record until the next one's election.
+    // So a new trio leader does not know for how long clients have waited, and must not add to
+    // that.
     let since = match outage.reviews.awaited_since {
-        Some(since) if since > context.state.leader_elected_at => since,
+        Some(since) if since > context.state.trio_leader_elected_at => since,
         _ => return true,
     };
 

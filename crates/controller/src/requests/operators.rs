@@ -115,7 +115,7 @@ impl<'b> RequestContext<'_, 'b> {
                 let answered_by = other.rule().answered_by;
                 debug_assert_ne!(
                     answered_by,
-                    AnsweredBy::LeadersController,
+                    AnsweredBy::TrioLeadersController,
                     "{other:?} is not carried out"
                 );
                 refused(RequestRefusal::Unanswered)

@@ -36,8 +36,8 @@ pub enum Routed<C> {
 #[derive(Debug)]
 enum Requester<C> {
     Person(C),
-    /// A person whose request the leader has. If another node leads before the response arrives, it
-    /// gets the request too.
+    /// A person whose request the trio leader has. If another node leads before the response
+    /// arrives, it gets the request too.
     Forwarded(C, OperatorRequest),
     Peer {
         node: NodeId,
@@ -50,8 +50,8 @@ enum Requester<C> {
 pub struct Router<C> {
     requesters: BTreeMap<u64, Requester<C>>,
     last_ticket: u64,
-    /// Whether there is a new leader that has committed nothing yet.
-    has_new_leader: bool,
+    /// Whether there is a new trio leader that has committed nothing yet.
+    has_new_trio_leader: bool,
 }
 
 impl<C> Default for Router<C> {
@@ -59,17 +59,19 @@ impl<C> Default for Router<C> {
         Self {
             requesters: BTreeMap::new(),
             last_ticket: 0,
-            has_new_leader: false,
+            has_new_trio_leader: false,
         }
     }
 }
 
 impl<C> Router<C> {
-    /// Routes the request of a person. Only the leader carries out changes, and only its monitor
-    /// has recent log end offsets.
+    /// Routes the request of a person. Only the trio leader carries out changes, and only its
+    /// monitor has recent log end offsets.
     pub fn request(&mut self, role: NodeRole, client: C, request: OperatorRequest) -> Routed<C> {
         match role {
-            NodeRole::Follower { leader, .. } if request.body.rule().answered_by.needs_leader() => {
+            NodeRole::Follower { leader, .. }
+                if request.body.rule().answered_by.needs_trio_leader() =>
+            {
                 let ticket = self.new_ticket(Requester::Forwarded(client, request.clone()));
                 Routed::Send {
                     to: leader,
@@ -116,17 +118,17 @@ impl<C> Router<C> {
         })
     }
 
-    /// Call this when the role of this node changes. If there is a leader now, the next call of
-    /// [`Router::record_committed`] passes the pending requests to it.
+    /// Call this when the role of this node changes. If there is a trio leader now, the next call
+    /// of [`Router::record_committed`] passes the pending requests to it.
     pub fn set_role(&mut self, role: NodeRole) {
-        self.has_new_leader = !matches!(role, NodeRole::Leaderless(_));
+        self.has_new_trio_leader = !matches!(role, NodeRole::Leaderless(_));
     }
 
-    /// Call this after each committed audit record. Passes the requests that the last leader has
-    /// not responded to the new one, which accepts requests as soon as it has committed a record.
-    /// They keep their IDs, so none is carried out twice.
+    /// Call this after each committed audit record. Passes the requests that the last trio leader
+    /// has not responded to the new one, which accepts requests as soon as it has committed a
+    /// record. They keep their IDs, so none is carried out twice.
     pub fn record_committed(&mut self, role: NodeRole) -> Vec<Routed<C>> {
-        if !std::mem::take(&mut self.has_new_leader) {
+        if !std::mem::take(&mut self.has_new_trio_leader) {
             return Vec::new();
         }
 
@@ -156,7 +158,7 @@ impl<C> Router<C> {
 
     fn ask_this_node(&mut self, requester: Requester<C>, request: OperatorRequest) -> Routed<C> {
         let ticket = self.new_ticket(requester);
-        if request.body.rule().answered_by == AnsweredBy::LeadersMonitor {
+        if request.body.rule().answered_by == AnsweredBy::TrioLeadersMonitor {
             Routed::AskMonitor { ticket, request }
         } else {
             Routed::Event(Event::OperatorAsked { ticket, request })
@@ -220,7 +222,7 @@ mod tests {
         let answer = Box::new(OperatorResponse::OutcomeUnknown);
         assert!(
             router.answer(lost, answer.clone()).is_none(),
-            "the old leader's response comes too late"
+            "the old trio leader's response comes too late"
         );
 
         assert!(matches!(

@@ -65,7 +65,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         } else {
             Quorum::Lost
         },
-        // The leader's settings apply. Before the first audit record, this node shows its own.
+        // The trio leader's settings apply. Before the first audit record, this node shows its own.
         mode: state.mode.unwrap_or(context.options.policy.mode),
         fast_failover: context.options.policy.act.fast_failover,
         releases: context

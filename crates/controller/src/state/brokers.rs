@@ -28,7 +28,7 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 use tanist_observe::partition_health::has_only_some_of;
 
-/// A committed transition that cannot follow the phase of its broker. The leader has a bug.
+/// A committed transition that cannot follow the phase of its broker. The trio leader has a bug.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{broker} cannot take the transition {transition:?} in the phase {phase:?}, so its phase \
@@ -538,7 +538,7 @@ impl State {
         }
     }
 
-    /// Notes that a plan for a broker begins. It counts from its intent on, so that a new Raft
+    /// Notes that a plan for a broker begins. It counts from its intent on, so that a new trio
     /// leader does not run `isolate.command` a second time, and judges a canary partition that it
     /// has not moved.
     pub(super) fn begin_plan(

@@ -430,7 +430,8 @@ impl State {
         note_replaced_epochs(change, plan, outcome);
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
-                // The leader tries again if this has failed. It is no reason to end the change.
+                // The trio leader tries again if this has failed. It is no reason to end the
+                // change.
                 note_throttle(change, bytes_per_s, outcome.status);
                 return;
             }

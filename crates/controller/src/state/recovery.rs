@@ -13,7 +13,7 @@ impl State {
     /// Stops everything that people may have taken back in audit records that are lost.
     ///
     /// Open intents stay, but cannot run, because their term has ended (invariant 2). The next
-    /// leader reads from Kafka what became of them, and records their outcomes.
+    /// trio leader reads from Kafka what became of them, and records their outcomes.
     pub(super) fn apply_recovery(&mut self, record: &AuditRecord, by: &Person) {
         let reason = match &self.operator_pause {
             Some(earlier) => format!(

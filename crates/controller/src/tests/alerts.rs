@@ -456,7 +456,7 @@ fn missing_permission_raises_a_ticket_before_a_change_fails() {
         lacks_permissions: true,
         ..AuthenticationProblems::default()
     }));
-    // Meanwhile, the leader tries to hand over to another node.
+    // Meanwhile, the trio leader tries to hand over to another node.
     world.commit_for_seconds(15);
     assert_eq!(
         active(&world),
@@ -568,7 +568,7 @@ fn alert_is_logged_by_followers_but_not_during_replay() {
 }
 
 #[test]
-fn leader_publishes_each_change_of_its_alerts_once() {
+fn trio_leader_publishes_each_change_of_its_alerts_once() {
     let mut world = auto();
     world.live(Duration::from_secs(1));
     assert_eq!(world.notified, [Some(vec![])]);
@@ -586,7 +586,7 @@ fn leader_publishes_each_change_of_its_alerts_once() {
 }
 
 #[test]
-fn follower_leaves_the_alerts_to_the_leader() {
+fn follower_leaves_the_alerts_to_the_trio_leader() {
     let mut world = auto();
     world.live(Duration::from_secs(1));
     world.event(Event::Role(FOLLOWER));
@@ -665,7 +665,7 @@ fn faulted_node_pages_with_its_reason_until_it_is_back() {
 }
 
 #[test]
-fn leader_that_missed_a_fault_keeps_its_page() {
+fn trio_leader_that_missed_a_fault_keeps_its_page() {
     let mut world = auto();
     world.silent.insert(NodeId(3));
     world.commit_for_seconds(10);

@@ -116,7 +116,7 @@ pub(super) fn says(verdict: ReviewVerdict) -> ReviewAnswer {
     })
 }
 
-/// Applies the audit record of a recovery to the state, without a step of the leader.
+/// Applies the audit record of a recovery to the state, without a step of the trio leader.
 pub(super) fn recover(world: &mut World) {
     let body = Body::TrioRecovered {
         by: Person("ada".to_owned()),

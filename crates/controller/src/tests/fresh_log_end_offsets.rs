@@ -1,4 +1,5 @@
-//! When the leader reads the log end offsets of followers, and how long a failover waits for them.
+//! When the trio leader reads the log end offsets of followers, and how long a failover waits for
+//! them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! When the leader transfers its leadership, and to which node.
+//! When the trio leader transfers its leadership, and to which node.
 
 use std::time::Duration;
 
@@ -90,7 +90,10 @@ fn node_that_recovers_first_does_not_get_the_leadership() {
     stay_unhealthy(&mut world, 20);
     world.peers_say("n3 local-health 4\n");
     stay_unhealthy(&mut world, 5);
-    assert!(world.transfers.is_empty(), "the leader may recover too");
+    assert!(
+        world.transfers.is_empty(),
+        "the trio leader may recover too"
+    );
     stay_unhealthy(&mut world, 2);
     assert_eq!(why(&world), [(NodeId(2), UnfitToLead::Unhealthy)]);
 }

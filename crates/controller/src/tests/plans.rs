@@ -49,7 +49,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
     assert_eq!(
         world.kinds(),
         [
-            "leader elected",
+            "trio leader elected",
             "policy",
             "initialized",
             "opened",
@@ -372,7 +372,7 @@ fn only_auto_mode_sends_a_plan_without_approval() {
 }
 
 #[test]
-fn deposed_leader_sends_nothing() {
+fn deposed_trio_leader_sends_nothing() {
     let mut world = auto();
     world.kill();
     world.event(Event::Role(FOLLOWER));

@@ -9,7 +9,7 @@ use crate::event::{Event, NodeRole};
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::observation::ProbeRequest;
 
-/// Both other nodes see a crash that the leader has not noticed yet.
+/// Both other nodes see a crash that the trio leader has not noticed yet.
 const SEEN_BY_OTHERS: &str = "n2 sees b1 refused 50ms sent 5s\nn3 sees b1 refused 50ms sent 5s\n\
     n2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 0\n";
 
@@ -23,7 +23,7 @@ const TWO_SEEN_BY_OTHERS: &str = "n2 sees b1 refused 110ms sent 5s\n\
                                   n2 sees b2 refused 50ms sent 5s\n\
                                   n3 sees b2 refused 50ms sent 5s\n";
 
-/// A leader that read the metadata 300 ms ago.
+/// A trio leader that read the metadata 300 ms ago.
 fn metadata_from_brokers() -> World {
     let mut world = auto();
     world.poll();
@@ -41,7 +41,7 @@ fn attempts(world: &World) -> Vec<usize> {
 }
 
 #[test]
-fn only_the_leader_requests_log_end_offsets() {
+fn only_the_trio_leader_requests_log_end_offsets() {
     let asked = |role: Option<NodeRole>| {
         let mut world = auto();
         role.into_iter()
@@ -138,6 +138,6 @@ fn metadata_request_without_response_goes_to_other_brokers() {
     assert_eq!(
         attempts(&world),
         [0, 1],
-        "the leader continues with the next brokers"
+        "the trio leader continues with the next brokers"
     );
 }

@@ -1,4 +1,4 @@
-//! The outcome of a plan whose leader was lost, according to the metadata.
+//! The outcome of a plan whose trio leader was lost, according to the metadata.
 
 use expect_test::{Expect, expect};
 

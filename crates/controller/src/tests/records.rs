@@ -1,4 +1,4 @@
-//! Which audit records and log lines the leader writes, and the state that follows from them.
+//! Which audit records and log lines the trio leader writes, and the state that follows from them.
 
 use std::time::Duration;
 

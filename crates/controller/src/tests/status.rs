@@ -104,7 +104,7 @@ fn status_shows_the_leaders_policy_and_that_of_each_node() {
         (Mode::Approve, world.controller.state().policy)
     );
 
-    // Another leader brings its own settings.
+    // Another trio leader brings its own settings.
     let other = policy(Mode::Auto);
     let record = record_of_n2(
         LogTime(1),

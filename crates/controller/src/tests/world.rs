@@ -114,7 +114,7 @@ pub(super) struct World {
     peers_since: u64,
     /// The pause files of the other nodes.
     pub(super) files: BTreeMap<NodeId, PauseFile>,
-    /// What the other nodes ask the leader to record.
+    /// What the other nodes ask the trio leader to record.
     pub(super) unrecorded: BTreeMap<NodeId, Unrecorded>,
     /// The nodes whose reports do not arrive.
     pub(super) silent: BTreeSet<NodeId>,
@@ -133,7 +133,7 @@ fn path() -> Listener {
 }
 
 impl World {
-    /// Returns a leader of a healthy cluster with its first audit records committed.
+    /// Returns the trio leader of a healthy cluster with its first audit records committed.
     pub(super) fn leading(policy: Policy) -> Self {
         Self::leading_of(PLAIN, policy, LlmReview::Off)
     }

@@ -1,4 +1,4 @@
-//! What the leader knows about blocked partitions at one moment.
+//! What the trio leader knows about blocked partitions at one moment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -108,7 +108,8 @@ impl Sighting {
             let has_begun = previous
                 .is_none_or(|previous| !previous.failures.troubles.contains_key(&broker.id));
             if broker.trouble.is_some() && has_begun {
-                // What an earlier leader has judged may have blocked nothing until a moment ago.
+                // What an earlier trio leader has judged may have blocked nothing until a moment
+                // ago.
                 let was_judged = incident
                     .cost
                     .cost(readings.session_timeout())

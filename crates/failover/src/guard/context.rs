@@ -168,8 +168,8 @@ impl GuardContext<'_> {
         lagging >= usize::from(self.votes_needed())
     }
 
-    /// Returns whether the broker had the newest metadata in the Raft leader's own reading. Only that
-    /// one is renewed just before a step.
+    /// Returns whether the broker had the newest metadata in the trio leader's own reading. Only
+    /// that one is renewed just before a step.
     pub(super) fn has_newest_metadata(&self, broker: BrokerId) -> bool {
         let own = self.snapshot.reports.get(&self.snapshot.taken_by);
         own.and_then(|received| received.report.brokers.get(&broker))

@@ -44,7 +44,7 @@ impl Body {
     /// Returns whether lists hide this record by default. A kind that is not named here is shown.
     pub fn is_routine(&self) -> bool {
         match self {
-            Self::LeaderElected
+            Self::TrioLeaderElected
             | Self::IntentExtended { .. }
             | Self::RequestEnded { .. }
             | Self::AlertEnded { .. }
@@ -97,7 +97,7 @@ impl Body {
                 .as_ref()
                 .and_then(|plan| plan.origin.requester()),
             Self::Initialized { .. }
-            | Self::LeaderElected
+            | Self::TrioLeaderElected
             | Self::LeadershipTransferred { .. }
             | Self::InactionRepeated { .. }
             | Self::IntentExtended { .. }

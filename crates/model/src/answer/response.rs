@@ -123,11 +123,11 @@ pub enum OperatorResponse {
     },
     NotFound(NotFound),
     Refused(RequestRefusal),
-    /// Tanist's leader changed while the request was on its way. Nothing was recorded.
+    /// The trio leader changed while the request was on its way. Nothing was recorded.
     NotLeader {
         leader: NodeId,
     },
-    /// There is no leader, or it cannot reach another node. Nothing was recorded.
+    /// There is no trio leader, or it cannot reach another node. Nothing was recorded.
     NoQuorum {
         term: Term,
         /// Nodes that this node has heard from recently, including itself.
@@ -274,7 +274,7 @@ pub enum RequestRefusal {
     Replay(ReplayRefusal),
     /// It is not possible to make the requested plan.
     NoPlan(crate::failover::decision::NoPlan),
-    /// The settings file of Tanist's leader has no `isolate.command`.
+    /// The settings file of the trio leader has no `isolate.command`.
     NoIsolateCommand {
         node: NodeId,
     },
@@ -299,7 +299,7 @@ pub enum RequestRefusal {
     NotAdmitted,
     /// This node has not read Kafka's metadata since its start.
     NoMetadata,
-    /// Tanist has no leader, or its leader has not read the consumer groups yet.
+    /// There is no trio leader, or it has not read the consumer groups yet.
     GroupsNotRead,
     /// This node cannot read the files with the recorded changes of the cluster.
     EventsUnreadable,

@@ -58,7 +58,7 @@ pub struct StatusView {
     pub leader: Option<NodeId>,
     pub term: Term,
     pub quorum: Quorum,
-    /// The mode in the leader's settings.
+    /// The mode in the trio leader's settings.
     pub mode: Mode,
     pub fast_failover: FastFailover,
     /// The Kafka releases of the brokers that have responded to this node.
@@ -124,7 +124,7 @@ pub enum FailoverObstacle {
 pub enum Quorum {
     /// At least two of the three nodes reach each other, as far as this node can tell.
     Present,
-    /// This node has no leader, so it does not act.
+    /// This node has no trio leader, so it does not act.
     Lost,
 }
 

@@ -6,9 +6,9 @@
 //! big-endian bytes) and up to [`ENTRY_BYTES_MAX`] bytes of the record. The record gets its number
 //! in the audit log when its last chunk is committed.
 //!
-//! One leader proposes all chunks of a record in a row. If another record begins before the last
-//! chunk has arrived, the leader has changed and the rest will never come. So the assembler keeps
-//! at most one unfinished record.
+//! One trio leader proposes all chunks of a record in a row. If another record begins before the
+//! last chunk has arrived, the trio leader has changed and the rest will never come. So the
+//! assembler keeps at most one unfinished record.
 
 use thiserror::Error;
 
@@ -168,7 +168,7 @@ impl Assembler {
                 "the record is too long for one entry",
             ));
         }
-        // A complete record between two chunks can only come from a new leader.
+        // A complete record between two chunks can only come from a new trio leader.
         self.unfinished = None;
         Ok(Some(entry.to_vec()))
     }

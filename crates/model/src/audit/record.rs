@@ -1,7 +1,7 @@
 //! Audit records: the entries of the audit log. Tanist answers `why` questions from them alone.
 
 mod format;
-mod leader_fitness;
+mod trio_leader_fitness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,7 +31,7 @@ use crate::operator::notification::Notification;
 use crate::settings::node::{ComparedSetting, NodeSettings};
 
 pub use format::{NodeVersion, NotInFormat, OLDEST_RECORD_VERSION, RECORD_VERSION, frozen_schema};
-pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
+pub use trio_leader_fitness::{ChangesDenied, TrioLeaderFitness, UnfitToLead};
 
 /// One entry of the audit log, which is replicated and hash-chained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,7 +40,7 @@ pub struct AuditRecord {
     pub at: LogTime,
     /// The writer's wall clock, in milliseconds since 1970 UTC. Only for display.
     pub wall_ms: u64,
-    /// The Raft leader at that time.
+    /// The trio leader at that time.
     pub written_by: NodeId,
     pub term: Term,
     /// The digest of all settings that can change a decision.
@@ -62,7 +62,8 @@ pub enum Body {
     Initialized {
         cluster: ClusterId,
     },
-    LeaderElected,
+    #[serde(rename = "leader_elected")]
+    TrioLeaderElected,
     /// A node has become a voter, for the first time or with a new data directory.
     MemberJoined {
         node: NodeId,
@@ -77,11 +78,11 @@ pub enum Body {
         /// has written this one.
         backup: Option<Digest>,
     },
-    /// The Raft leader has asked another node to lead.
+    /// The trio leader has asked another node to lead.
     LeadershipTransferred {
         to: NodeId,
         why: UnfitToLead,
-        fitness: BTreeMap<NodeId, LeaderFitness>,
+        fitness: BTreeMap<NodeId, TrioLeaderFitness>,
     },
     /// All settings that can change a decision. Later records contain only their digest.
     PolicyChanged {
@@ -109,8 +110,8 @@ pub enum Body {
         #[serde(with = "Millis", rename = "duration_ms")]
         duration: Duration,
     },
-    /// The leader has confirmed that it still leads, so that the remaining steps may be sent for
-    /// another `valid_for`, counted from the proposal of this record.
+    /// The trio leader has confirmed that it still leads, so that the remaining steps may be sent
+    /// for another `valid_for`, counted from the proposal of this record.
     IntentExtended {
         plan: PlanDigest,
         steps: Vec<StepOutcome>,
@@ -279,11 +280,11 @@ impl PauseFile {
 }
 
 impl Body {
-    /// Returns a short label for the kind of record, such as "leader elected".
+    /// Returns a short label for the kind of record, such as "trio leader elected".
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Initialized { .. } => "initialized",
-            Self::LeaderElected => "leader elected",
+            Self::TrioLeaderElected => "trio leader elected",
             Self::TrioRecovered { .. } => "recovered",
             Self::MemberJoined { .. } => "member joined",
             Self::LeadershipTransferred { .. } => "leadership offered",

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::BrokerId;
 use crate::basics::time::{Millis, OptionalMillis, millis};
 
-/// An unbroken time in which at least one partition was blocked, as Tanist's leader has seen it.
+/// An unbroken time in which at least one partition was blocked, as the trio leader has seen it.
 ///
 /// It is recorded in the incident of each broker that has a part in it, or in none. An audit record
 /// of an outage that goes on is replaced by the next one of the same incident.
@@ -39,10 +39,11 @@ pub enum Unseen {
     /// Only offsets show a wait for followers, and they are read every 5 s. So the outage may have
     /// been that much shorter or longer.
     BetweenReadings,
-    /// It had begun before Tanist's leader watched the cluster.
+    /// It had begun before the trio leader watched the cluster.
     Beginning,
-    /// Tanist's leader has changed, and the time without one is left out.
-    WithoutLeader,
+    /// The trio leader has changed, and the time without one is left out.
+    #[serde(rename = "without_leader")]
+    WithoutTrioLeader,
     /// Brokers show new metadata before they have applied it, which takes 2 ms for each partition.
     ManyPartitions,
 }

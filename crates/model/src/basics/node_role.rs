@@ -11,6 +11,6 @@ pub enum NodeRole {
         leader: NodeId,
         term: Term,
     },
-    /// This node knows no leader.
+    /// This node knows no trio leader.
     Leaderless(Term),
 }

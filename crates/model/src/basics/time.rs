@@ -35,7 +35,7 @@ impl Timestamp {
 
 /// Log time in milliseconds, which decides when something expires.
 ///
-/// The leader writes it into each audit record: the last record's time plus the time that has
+/// The trio leader writes it into each audit record: the last record's time plus the time that has
 /// passed since. It never goes back.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,

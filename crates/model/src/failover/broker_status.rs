@@ -101,7 +101,7 @@ pub struct BrokerOutage {
     #[serde(default, skip_serializing_if = "is_default")]
     pub held_by_requests: Vec<Objection>,
     /// The loss of records for which its failover was left to a person. Otherwise, the plan would
-    /// start by itself just when replication heals, or under a new Raft leader that lacks the
+    /// start by itself just when replication heals, or under a new trio leader that lacks the
     /// readings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "gap_left_to_person")]
@@ -149,7 +149,7 @@ pub enum Restored {
 /// What follows from the language model's reviews of the plans for one outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OutageReviews {
-    /// When the failover began to wait for its review. A new Raft leader does not wait anew.
+    /// When the failover began to wait for its review. A new trio leader does not wait anew.
     pub awaited_since: Option<LogTime>,
     /// Why the model doubts one of the plans. A person then decides about the failback.
     pub doubt: Option<HoldReason>,

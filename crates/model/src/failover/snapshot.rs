@@ -26,10 +26,10 @@ use crate::kafka::per_replica::PerReplica;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshot {
     pub taken_at: LogTime,
-    /// The Raft leader.
+    /// The trio leader.
     pub taken_by: NodeId,
     pub controller: Option<ControllerId>,
-    /// The latest report of each node. The leader's own report has age 0.
+    /// The latest report of each node. The trio leader's own report has age 0.
     pub reports: BTreeMap<NodeId, ReceivedReport>,
     /// All Tanist nodes. A majority counts all of them, even those without a report.
     pub voters: BTreeSet<NodeId>,
@@ -262,7 +262,7 @@ pub struct ActiveConstraints {
     pub in_flight: Option<IncidentId>,
     /// What Tanist remembers about brokers that have failed.
     pub brokers: BTreeMap<BrokerId, BrokerStatus>,
-    /// `None` if the Raft leader has no `isolate.command`.
+    /// `None` if the trio leader has no `isolate.command`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLimits>,
 }

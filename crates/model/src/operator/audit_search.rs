@@ -54,7 +54,7 @@ pub struct AuditSearch {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// Also list routine records, such as elections of Tanist's leader
+    /// Also list routine records, such as elections of the trio leader
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,

@@ -50,7 +50,7 @@ pub struct OperatorRequest {
 #[strum(serialize_all = "snake_case")]
 pub enum RequestBody {
     Status,
-    /// What clients feel now. A part of the status that only the leader knows exactly.
+    /// What clients feel now. A part of the status that only the trio leader knows exactly.
     Impacts,
     Brokers,
     Partitions(PartitionQuery),
@@ -185,10 +185,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 pub enum AnsweredBy {
     /// The controller of the node that a person asks. This changes nothing.
     AnyController,
-    /// The leader's controller, which can change something.
-    LeadersController,
-    /// The leader's monitor. Only that has recent log end offsets and the consumer groups.
-    LeadersMonitor,
+    /// The trio leader's controller, which can change something.
+    TrioLeadersController,
+    /// The trio leader's monitor. Only that has recent log end offsets and the consumer groups.
+    TrioLeadersMonitor,
     /// This node's copy of the audit log.
     AuditLog,
     /// This node's record of the changes in the Kafka cluster.
@@ -198,9 +198,9 @@ pub enum AnsweredBy {
 }
 
 impl AnsweredBy {
-    /// Returns whether other nodes pass the request on to the leader.
-    pub fn needs_leader(self) -> bool {
-        matches!(self, Self::LeadersController | Self::LeadersMonitor)
+    /// Returns whether other nodes pass the request on to the trio leader.
+    pub fn needs_trio_leader(self) -> bool {
+        matches!(self, Self::TrioLeadersController | Self::TrioLeadersMonitor)
     }
 }
 
@@ -298,7 +298,7 @@ impl RequestBody {
             | Self::RestartStatus
             | Self::Risks
             | Self::Trends(_)
-            | Self::Capacity(_) => (AnsweredBy::LeadersMonitor, UserRole::Reader),
+            | Self::Capacity(_) => (AnsweredBy::TrioLeadersMonitor, UserRole::Reader),
             Self::AuditList { .. }
             | Self::AuditShow { .. }
             | Self::AuditVerify { .. }
@@ -319,16 +319,18 @@ impl RequestBody {
             | Self::Resume
             | Self::Restart(_)
             | Self::BeginMaintenance { .. }
-            | Self::EndMaintenance { .. } => (AnsweredBy::LeadersController, UserRole::Operator),
+            | Self::EndMaintenance { .. } => {
+                (AnsweredBy::TrioLeadersController, UserRole::Operator)
+            }
             Self::Approve { .. } | Self::Reject { .. } => {
-                (AnsweredBy::LeadersController, UserRole::Approver)
+                (AnsweredBy::TrioLeadersController, UserRole::Approver)
             }
             Self::Change(command) => match command {
-                // Only the leader knows which applications read the topic.
+                // Only the trio leader knows which applications read the topic.
                 ChangeCommand::Preview {
                     request: ChangeRequest::Partitions { .. },
                     ..
-                } => (AnsweredBy::LeadersController, UserRole::Reader),
+                } => (AnsweredBy::TrioLeadersController, UserRole::Reader),
                 ChangeCommand::Advise
                 | ChangeCommand::List
                 | ChangeCommand::Show { .. }
@@ -340,17 +342,17 @@ impl RequestBody {
                 | ChangeCommand::Suggest {
                     request: ChangeRequest::TanistSetting { .. },
                     ..
-                } => (AnsweredBy::LeadersController, UserRole::Admin),
+                } => (AnsweredBy::TrioLeadersController, UserRole::Admin),
                 ChangeCommand::Suggest { .. } | ChangeCommand::Withdraw { .. } => {
-                    (AnsweredBy::LeadersController, UserRole::Assistant)
+                    (AnsweredBy::TrioLeadersController, UserRole::Assistant)
                 }
                 ChangeCommand::Propose { .. }
                 | ChangeCommand::Pause { .. }
                 | ChangeCommand::Resume { .. } => {
-                    (AnsweredBy::LeadersController, UserRole::Operator)
+                    (AnsweredBy::TrioLeadersController, UserRole::Operator)
                 }
                 ChangeCommand::Approve { .. } | ChangeCommand::Reject { .. } => {
-                    (AnsweredBy::LeadersController, UserRole::Approver)
+                    (AnsweredBy::TrioLeadersController, UserRole::Approver)
                 }
             },
         };

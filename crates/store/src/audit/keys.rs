@@ -61,7 +61,7 @@ impl MentionedIds {
             | Body::AuditLogRebuilt { .. }
             | Body::AuditGap { .. }
             | Body::Initialized { .. }
-            | Body::LeaderElected
+            | Body::TrioLeaderElected
             | Body::TrioRecovered { .. }
             | Body::MemberJoined { .. }
             | Body::LeadershipTransferred { .. }
@@ -179,7 +179,7 @@ mod tests {
     fn record_without_a_plan_is_indexed_by_incident_and_time() {
         let keys = IndexKeys::from_record(
             RecordIndex(9),
-            &record(Some(IncidentId(7)), Body::LeaderElected),
+            &record(Some(IncidentId(7)), Body::TrioLeaderElected),
         );
         let expected = IndexKeys {
             incident: Some(IncidentId(7)),

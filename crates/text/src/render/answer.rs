@@ -191,7 +191,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
         OperatorResponse::Refused(why) => line(refusal_text(why)),
         OperatorResponse::NotLeader { leader } => {
-            line(text!("{leader} has just become the leader: try again"))
+            line(text!("{leader} has just become the trio leader: try again"))
         }
         OperatorResponse::NoQuorum {
             term,
@@ -201,9 +201,9 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
                 [alone] => {
                     format!("Tanist has no majority (term {term}): {alone} reaches no other node")
                 }
-                // The others may have a leader, for example while this node joins them.
+                // The others may have a trio leader, for example while this node joins them.
                 nodes => format!(
-                    "this node knows no leader (term {term}), although {} are running",
+                    "this node knows no trio leader (term {term}), although {} are running",
                     join_and(nodes)
                 ),
             };
@@ -396,7 +396,7 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         RequestRefusal::Busy => "the node is busy: try again in a few seconds".into(),
         RequestRefusal::UnsupportedVersion { newest_supported } => {
             text!(
-                "this node or its leader is too old for this request (API version \
+                "this node or the trio leader is too old for this request (API version \
                  {newest_supported}): upgrade all nodes"
             )
         }
@@ -408,8 +408,8 @@ fn refusal_text(why: &RequestRefusal) -> Text {
             )
         }
         RequestRefusal::Unanswered => {
-            "Tanist did not respond in time. This node or its leader may be busy: try again, or \
-             ask another node."
+            "Tanist did not respond in time. This node or the trio leader may be busy: try again, \
+             or ask another node."
                 .into()
         }
         RequestRefusal::GroupsNotRead => {

@@ -202,7 +202,7 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
                   longer follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
-                  +0.0 ms  Tanist's leader cannot reach the broker
+                  +0.0 ms  the trio leader cannot reach the broker
                    +31 ms  n1 and n2 confirm the failure; the plan is ready
                    +34 ms  two nodes have stored the plan
                    +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
@@ -262,7 +262,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
                   longer follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
-                  +0.0 ms  Tanist's leader cannot reach the broker
+                  +0.0 ms  the trio leader cannot reach the broker
                    +31 ms  n1 and n2 confirm the failure; the plan is ready
                    +34 ms  two nodes have stored the plan
                    +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)

@@ -1,4 +1,4 @@
-//! Changes the audit records that a leader proposes.
+//! Changes the audit records that a trio leader proposes.
 
 use std::sync::Arc;
 use std::time::Duration;

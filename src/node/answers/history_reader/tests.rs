@@ -100,7 +100,7 @@ impl TestNode {
 }
 
 fn five_records() -> Vec<AuditRecord> {
-    (0..5).map(|n| record(n, Body::LeaderElected)).collect()
+    (0..5).map(|n| record(n, Body::TrioLeaderElected)).collect()
 }
 
 /// Returns the head after `records` further records.
@@ -285,7 +285,7 @@ async fn unknown_record_is_reported_with_last_index() {
 /// Returns records without relevant content, one per second.
 fn filler(from_ms: u64, records: u64) -> Vec<AuditRecord> {
     (0..records)
-        .map(|n| record(from_ms + 1000 * n, Body::LeaderElected))
+        .map(|n| record(from_ms + 1000 * n, Body::TrioLeaderElected))
         .collect()
 }
 
@@ -330,7 +330,7 @@ fn incident(last: IncidentState) -> IncidentView {
 #[tokio::test]
 async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
     let node = TestNode::with(&[
-        record(0, Body::LeaderElected),
+        record(0, Body::TrioLeaderElected),
         decision(1, DecidedAction::WouldAct),
     ])
     .await;
@@ -352,7 +352,7 @@ async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
 
 #[tokio::test]
 async fn plan_list_shows_why_the_guard_stopped_a_plan() {
-    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, held())]).await;
+    let node = TestNode::with(&[record(0, Body::TrioLeaderElected), decision(1, held())]).await;
     let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));
     let plans = node
         .reader
@@ -375,7 +375,7 @@ async fn plan_that_ran_is_not_stopped_by_a_later_objection() {
         valid_for: Duration::from_secs(1),
         cool_down_until: tanist_model::basics::time::LogTime(0),
     };
-    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, act)]).await;
+    let node = TestNode::with(&[record(0, Body::TrioLeaderElected), decision(1, act)]).await;
     let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));
     let plans = node
         .reader
@@ -388,7 +388,7 @@ async fn plan_that_ran_is_not_stopped_by_a_later_objection() {
 #[tokio::test]
 async fn finished_plan_is_found_by_digest() {
     let mut records = vec![
-        record(0, Body::LeaderElected),
+        record(0, Body::TrioLeaderElected),
         decision(1, DecidedAction::WouldAct),
     ];
     records.extend(filler(1000, 1200));
@@ -409,7 +409,7 @@ async fn finished_plan_is_found_by_digest() {
 #[tokio::test]
 async fn partition_is_found_by_name_in_old_records() {
     let mut records = vec![
-        record(0, Body::LeaderElected),
+        record(0, Body::TrioLeaderElected),
         decision(1, DecidedAction::WouldAct),
     ];
     records.extend(filler(1000, 1200));
@@ -489,7 +489,7 @@ const HOUR_MS: u64 = 3_600_000;
 /// Record N is from N o'clock. Record 1 has expired, record 2 is a pause, and record 4 is lost.
 async fn node_with_gaps() -> TestNode {
     let mut records: Vec<AuditRecord> = (1..=6)
-        .map(|hour| record(hour * HOUR_MS, Body::LeaderElected))
+        .map(|hour| record(hour * HOUR_MS, Body::TrioLeaderElected))
         .collect();
     records[1].body = Body::Paused {
         by: Person("olga".to_owned()),
@@ -603,12 +603,12 @@ async fn restored_node() -> TestNode {
         backup: Some(tanist_model::basics::chain::sha256(b"backup")),
     };
     let mut records = vec![
-        record(HOUR_MS, Body::LeaderElected),
+        record(HOUR_MS, Body::TrioLeaderElected),
         record(49 * HOUR_MS, recovery),
     ];
     // The recovery is not among the recent records.
-    records.extend((0..510).map(|n| record(50 * HOUR_MS + n, Body::LeaderElected)));
-    records.push(record(53 * HOUR_MS, Body::LeaderElected));
+    records.extend((0..510).map(|n| record(50 * HOUR_MS + n, Body::TrioLeaderElected)));
+    records.push(record(53 * HOUR_MS, Body::TrioLeaderElected));
     TestNode::with(&records).await
 }
 
@@ -647,7 +647,7 @@ async fn time_before_a_recovery_is_unknown_and_a_pause_follows() {
 #[tokio::test]
 async fn unreadable_audit_log_does_not_hide_active_plans() {
     let node = TestNode::with(&[
-        record(0, Body::LeaderElected),
+        record(0, Body::TrioLeaderElected),
         decision(1, DecidedAction::WouldAct),
     ])
     .await;

@@ -1,6 +1,7 @@
-//! Proposes gaps of the audit log, and applies those that the leader has recorded.
+//! Proposes gaps of the audit log, and applies those that the trio leader has recorded.
 //!
-//! A node never leaves out records by itself. The leader records a gap once all nodes propose it.
+//! A node never leaves out records by itself. The trio leader records a gap once all nodes propose
+//! it.
 
 use std::time::Duration;
 
@@ -83,8 +84,8 @@ impl History {
     /// Returns the record up to which all have expired. `None` if no deletion is due, or if the
     /// search goes on in the next round.
     ///
-    /// This reads every record instead of the index of times. Otherwise, one record from a leader
-    /// with a wrong clock would delete all records before it.
+    /// This reads every record instead of the index of times. Otherwise, one record from a trio
+    /// leader with a wrong clock would delete all records before it.
     async fn last_expired(&mut self) -> Result<Option<ChainHead>, AuditError> {
         if self.retention.is_zero() {
             return Ok(None);

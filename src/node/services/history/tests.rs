@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 fn records(seed: u64, count: u64) -> Vec<NewRecord> {
     chained(
         &(0..count)
-            .map(|n| record(seed + n, Body::LeaderElected))
+            .map(|n| record(seed + n, Body::TrioLeaderElected))
             .collect::<Vec<_>>(),
     )
 }

@@ -1,6 +1,6 @@
 //! Tells one failover in three lines, from the audit log and from what a client measured.
 //!
-//! Records contain the wall-clock time of Tanist's leader. The demo runs on the same machine, so
+//! Records contain the wall-clock time of the trio leader. The demo runs on the same machine, so
 //! these times and the time of the fault are comparable to a millisecond.
 
 use std::collections::BTreeMap;

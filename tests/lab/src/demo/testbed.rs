@@ -247,13 +247,13 @@ impl DemoTestbed {
         Ok(())
     }
 
-    /// Kills the leader of the Tanist nodes and waits for the next one.
-    pub(super) async fn kill_tanist_leader(&mut self) -> Result<(), LabError> {
+    /// Kills the trio leader and waits for the next one.
+    pub(super) async fn kill_trio_leader(&mut self) -> Result<(), LabError> {
         let leader = self.trio.await_leader(STEP_TIMEOUT).await?;
         let begun = clock::now();
         self.trio.kill_node(leader)?;
         self.killed_node = Some(leader);
-        let wait = Wait::begin("another Tanist node to become leader", STEP_TIMEOUT);
+        let wait = Wait::begin("another Tanist node to become trio leader", STEP_TIMEOUT);
         loop {
             let next = self
                 .trio
@@ -265,7 +265,7 @@ impl DemoTestbed {
                     "{}",
                     timed(
                         begun.elapsed(),
-                        &format!("{next} replaces n{leader} as Tanist's leader")
+                        &format!("{next} replaces n{leader} as the trio leader")
                     )
                 );
                 println!("   Now broker {} is killed.", super::SECOND_FAILURE.0);

@@ -10,7 +10,7 @@ use crate::failover::outcome::{Outcome, StepStatus};
 use crate::failover::plan::{Origin, Plan, Reasons, RecordsAtRisk, WinReason};
 use crate::kafka::metadata::{ClusterMetadata, PartitionSet};
 
-/// What Tanist's plans have done to the partitions of one failed broker. The Raft leader keeps this
+/// What Tanist's plans have done to the partitions of one failed broker. The trio leader keeps this
 /// part of a summary for its alerts, because it cannot read the audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Takeovers {

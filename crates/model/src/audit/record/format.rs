@@ -41,9 +41,9 @@ pub struct NotInFormat(pub u16);
 impl AuditRecord {
     /// Leaves out the fields that are newer than `self.version`.
     ///
-    /// A node stops at a field that it does not know. Without this step, the first upgraded leader
-    /// would stop both followers, probably during the first failure. The leader derives its own
-    /// state from the same bytes as they do, so it does not remember such a field either.
+    /// A node stops at a field that it does not know. Without this step, the first upgraded trio
+    /// leader would stop both followers, probably during the first failure. The trio leader derives
+    /// its own state from the same bytes as they do, so it does not remember such a field either.
     pub fn without_newer_fields(self) -> Result<Self, NotInFormat> {
         if self.version == RECORD_VERSION {
             return Ok(self);

@@ -45,7 +45,7 @@ pub fn open_alerts(view: &StatusView, style: Style) -> Text {
     let mut lines: Vec<Text> = alerts.into_iter().map(alert_line).collect();
     if view.leader.is_none() {
         lines.push(text!(
-            "This node knows no leader of Tanist, so alerts may be missing. To see why: {}",
+            "This node knows no trio leader, so alerts may be missing. To see why: {}",
             actions::command("tanist status")
         ));
     }

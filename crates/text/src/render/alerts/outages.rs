@@ -89,7 +89,7 @@ pub struct FailedBroker<'a> {
     /// If writes to it are stuck: the follower that also stands still with other leaders.
     pub follower_to_blame: Option<BrokerId>,
     pub failback: Failback,
-    /// `None` unless this node has run the failover as the present Raft leader.
+    /// `None` unless this node has run the failover as the present trio leader.
     pub takeovers: Option<&'a Takeovers>,
     /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC. `None` unless a
     /// failover waits for a person, and the followers leave the ISR after this kind of failure.

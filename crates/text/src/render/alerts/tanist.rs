@@ -104,7 +104,7 @@ pub fn slow_commits() -> AlertText {
     )
 }
 
-/// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including
+/// Describes a node that knows no trio leader. `reachable` are the nodes that it reaches, including
 /// itself. It cannot know whether the others still reach each other.
 pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(

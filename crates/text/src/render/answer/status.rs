@@ -309,7 +309,7 @@ fn alerts(view: &StatusView) -> impl Iterator<Item = &Notification> {
     view.alerts.iter().filter(|alert| alert.needs_person())
 }
 
-/// Names the other nodes if this one reaches none of them. They may still have a leader.
+/// Names the other nodes if this one reaches none of them. They may still have a trio leader.
 pub(crate) fn cut_off_from(view: &StatusView) -> Option<String> {
     let others: Vec<&NodeView> = view
         .nodes
@@ -353,8 +353,8 @@ pub(crate) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
                 "This node is starting. If this lasts, check its disk.".into()
             }
             None => text!(
-                "{cannot_act}: it has no leader, because two of its three nodes must reach each \
-                 other. Start the nodes that are down and check the network between them. If \
+                "{cannot_act}: it has no trio leader, because two of its three nodes must reach \
+                 each other. Start the nodes that are down and check the network between them. If \
                  nodes have lost their data, see \"Lost disks\" in docs/guides/backups.md."
             ),
         });
@@ -699,7 +699,7 @@ fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = Text> {
     })
 }
 
-/// Names the nodes that would decide differently if they became leader.
+/// Names the nodes that would decide differently if they became trio leader.
 fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
     let other = view
         .nodes
@@ -870,7 +870,7 @@ pub fn node_list(view: &StatusView, style: Style) -> String {
     table_text(&table)
 }
 
-/// Returns "leader" or "follower", or "unknown" if there is no leader or the node is silent.
+/// Returns "leader" or "follower", or "unknown" if there is no trio leader or the node is silent.
 pub fn node_role(node: &NodeView, leader: Option<NodeId>) -> &'static str {
     match leader {
         Some(leader) if leader == node.id => "leader",

@@ -315,7 +315,7 @@ fn nodes_text(view: &WhatIfView) -> Option<Text> {
     } else {
         text!(
             "Tanist loses {} too (node.shares_host_with). It needs a majority of its nodes, and \
-             can take longer if it loses its leader.",
+             can take longer if it loses the trio leader.",
             join_and(lost)
         )
     })

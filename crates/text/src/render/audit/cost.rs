@@ -90,7 +90,9 @@ fn unseen_text(unseen: Unseen) -> &'static str {
     match unseen {
         Unseen::BetweenReadings => "Tanist sees waiting writes only every 5 s",
         Unseen::Beginning => "Tanist did not see when that began",
-        Unseen::WithoutLeader => "Tanist's leader changed, and the time without one is left out",
+        Unseen::WithoutTrioLeader => {
+            "the trio leader changed, and the time without one is left out"
+        }
         Unseen::ManyPartitions => {
             "Tanist cannot see when the brokers have applied a large failover"
         }

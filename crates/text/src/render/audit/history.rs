@@ -63,8 +63,8 @@ pub(crate) fn summary(record: &AuditRecord, names: &TopicNames) -> Text {
         Body::Initialized { cluster } => {
             text!("Tanist now belongs to cluster {}", escape(&cluster.0))
         }
-        Body::LeaderElected => text!(
-            "{} became Tanist's leader (term {})",
+        Body::TrioLeaderElected => text!(
+            "{} became the trio leader (term {})",
             record.written_by,
             record.term
         ),

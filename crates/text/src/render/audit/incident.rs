@@ -73,7 +73,7 @@ pub struct IncidentStory {
 /// One line in the timeline of a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stage {
-    /// Time since Tanist's leader first missed a response from the broker.
+    /// Time since the trio leader first missed a response from the broker.
     pub after: Duration,
     /// For whom the failover waited before this stage.
     pub waited_for: WaitedFor,
@@ -328,7 +328,7 @@ fn stages(outcome: &Outcome, finding: &Finding, silence: Option<Duration>) -> Ve
             }
             FailoverStage::Suspected => (
                 "Suspected",
-                format!("Tanist's leader misses a response from {broker}."),
+                format!("The trio leader misses a response from {broker}."),
             ),
             FailoverStage::Confirmed => (
                 CONFIRMED,

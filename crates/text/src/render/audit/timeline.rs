@@ -98,7 +98,8 @@ fn plan_lines(outcome: &Outcome, decision: Option<&Decision>, names: &TopicNames
     lines
 }
 
-/// Returns the stages of one plan with the time since the leader first failed to reach the broker.
+/// Returns the stages of one plan with the time since the trio leader first failed to reach the
+/// broker.
 fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
     let mut entries = outcome.timeline.clone();
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
@@ -130,7 +131,7 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
 
     match stage {
         FailoverStage::Suspected if is_gray => "the first signs of the failure appear".to_owned(),
-        FailoverStage::Suspected => "Tanist's leader cannot reach the broker".to_owned(),
+        FailoverStage::Suspected => "the trio leader cannot reach the broker".to_owned(),
         FailoverStage::Confirmed => {
             let nodes = decision
                 .and_then(|decision| decision.finding.as_ref())

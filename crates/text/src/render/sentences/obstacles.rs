@@ -78,7 +78,7 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
             )
         }
         Objection::ControllerUnreachable => {
-            "Tanist's leader cannot reach Kafka's controller through any broker".to_owned()
+            "the trio leader cannot reach Kafka's controller through any broker".to_owned()
         }
         Objection::StaleSnapshot { age, limit } => {
             format!(

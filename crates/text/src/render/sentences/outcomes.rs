@@ -75,13 +75,14 @@ pub fn not_sent(why: NotSentReason) -> &'static str {
         NotSentReason::Unreachable => "Tanist could not reach a Kafka controller",
         NotSentReason::Expired => "the plan had expired",
         NotSentReason::SlowCommit => "the Tanist nodes had stored the plan too slowly",
-        NotSentReason::TermChanged => "another Tanist node had become leader",
+        NotSentReason::TermChanged => "another Tanist node had become the trio leader",
         NotSentReason::PreconditionFailed => "the cluster had changed",
         NotSentReason::MissingRecords => "the election could have deleted too many records",
         NotSentReason::Paused => "Tanist had been paused",
         NotSentReason::EarlierStepFailed => "an earlier step had failed",
         NotSentReason::BrokerMayBeAlive => {
-            "Tanist could not check whether the broker responds again: see the log of its leader"
+            "Tanist could not check whether the broker responds again: see the log of the trio \
+             leader"
         }
     }
 }

@@ -32,7 +32,7 @@ fn audit_list_has_one_row_per_record() {
         expect![[r#"
             RECORD  TIME (UTC)           ABOUT   WHO     WHAT HAPPENED
             1       2026-11-22 03:10:00  -       Tanist  Tanist now belongs to cluster MkU3OEVBNTcwNTJENDM2Qg
-            2       2026-11-22 03:10:00  -       Tanist  n1 became Tanist's leader (term 7)
+            2       2026-11-22 03:10:00  -       Tanist  n1 became the trio leader (term 7)
             3       2026-11-22 03:10:00  -       -       new settings are in force (policy 0c0c0c0c0c0c, mode auto)
             4       2026-11-22 03:12:07  inc-4   -       b1 is unreachable (LeaderUnreachable); it led 4 partitions
             5       2026-11-22 03:12:07  inc-4   Tanist  Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4

@@ -160,7 +160,7 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
         &OperatorResponse::Status(Box::new(view)),
         expect![[r#"
             no broker is known yet, no open incidents, no alerts (03:32:00 UTC)
-            TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the nodes
+            TANIST CANNOT ACT: it has no trio leader, because two of its three nodes must reach each other. Start the nodes
               that are down and check the network between them. If nodes have lost their data, see "Lost disks" in
               docs/guides/backups.md.
             PAUSED by the file PAUSE in the data directory of n1. To continue, delete this file:

@@ -88,7 +88,7 @@ async fn each_filter_finds_its_records() {
         ("--topic orders --kind approved", vec![6]),
         ("--topic payments", vec![]),
         ("--incident inc-10 --last 2", vec![11, 13]),
-        ("--kind leader-elected", vec![2]),
+        ("--kind trio-leader-elected", vec![2]),
         ("--text ops-7", vec![6]),
         ("--text became --to 3", vec![2]),
     ] {
@@ -155,7 +155,7 @@ async fn one_day_of_a_million_records_needs_one_request() {
         let body = if number.is_multiple_of(10) {
             approval()
         } else {
-            Body::LeaderElected
+            Body::TrioLeaderElected
         };
         record(number * DAY_MS / 1000, body)
     });

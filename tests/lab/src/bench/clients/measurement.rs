@@ -28,7 +28,7 @@ pub(super) struct Measurement {
     /// Earlier runs on the same cluster.
     pub(super) runs_before: u32,
     pub(super) victim: BrokerId,
-    /// Whether the lost host had Tanist's leader. `None` without Tanist, and for other faults.
+    /// Whether the lost host had the trio leader. `None` without Tanist, and for other faults.
     pub(super) lost_trio_leader: Option<bool>,
     #[serde(flatten)]
     pub(super) pauses: Pauses,

@@ -471,7 +471,7 @@ fn next_host(host: Host) -> Host {
     Host(host.0 % 3 + 1)
 }
 
-/// Restarts the leader of the trio until the `wanted` node wins the election.
+/// Restarts the trio leader until the `wanted` node wins the election.
 async fn make_leader(trio: &Trio, wanted: u8) -> Result<(), LabError> {
     let wait = Wait::begin(format!("n{wanted} to lead the trio"), TRIO_TIMEOUT);
     loop {

@@ -1,4 +1,4 @@
-//! How fit each Tanist node is to be Raft leader.
+//! How fit each Tanist node is to be trio leader.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::basics::json::is_default;
 use crate::basics::time::OptionalMillis;
 
-/// The facts about a node that decide whether it should be Tanist's leader.
+/// The facts about a node that decide whether it should be the trio leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct LeaderFitness {
+pub struct TrioLeaderFitness {
     /// The node's health score about itself, from 0 (good) to 8.
     pub local_health: u8,
     /// Time since the node last reached Kafka's active controller by the route on which it sends
@@ -31,7 +31,7 @@ pub enum ChangesDenied {
     Yes,
 }
 
-/// Why a Raft leader gives up its leadership.
+/// Why a trio leader gives up its leadership.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -1,5 +1,5 @@
-//! What only the Raft leader does. Everything here is volatile: the next leader starts with an
-//! empty `Leader`.
+//! What only the trio leader does. Everything here is volatile: the next one starts with an
+//! empty `TrioLeader`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,22 +55,24 @@ use tanist_model::operator::request::OperatorRequest;
 /// A round that has planned for a shorter time is followed by no pause.
 const PLANNING_PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// How long the leader does not decide while another node takes over. An election takes no longer.
+/// How long the trio leader does not decide while another node takes over. An election takes no
+/// longer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long another node may still report what an audit record already says.
 const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
 
-/// The volatile state of the Raft leader.
+/// The volatile state of the trio leader.
 #[derive(Debug)]
-pub(super) struct Leader {
+pub(super) struct TrioLeader {
     pub(super) records: RecordWriter,
     memories: IncidentMemories,
-    /// What the plans of this leader have done in each open incident. Only alerts depend on this.
+    /// What the plans of this trio leader have done in each open incident. Only alerts depend on
+    /// this.
     takeovers: BTreeMap<IncidentId, Takeovers>,
     transient_findings: TransientFindings,
     execution: Option<PlanExecution>,
-    /// When the last plan of this leader ended. Older metadata does not show what the plan
+    /// When the last plan of this trio leader ended. Older metadata does not show what the plan
     /// changed.
     plan_ended_at: Option<Timestamp>,
     /// Intents of earlier leaders whose results are being read back.
@@ -97,21 +99,21 @@ struct WaitingRequest {
     plan: Option<NewPlan>,
 }
 
-/// How much waits at a leader. The simulator checks that nothing grows without limit.
+/// How much waits at a trio leader. The simulator checks that nothing grows without limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Backlog {
     /// Audit records that wait for the next batch.
     pub records: usize,
     /// Operators who wait for an answer.
     pub operators: usize,
-    /// The most reviews that the leader remembers for one incident.
+    /// The most reviews that the trio leader remembers for one incident.
     pub reviews: usize,
 }
 
-impl Leader {
+impl TrioLeader {
     /// Starts to lead. If all nodes were down, approvals are no longer valid.
     ///
-    /// `unrecorded` is how long the last leader went on after its last audit record.
+    /// `unrecorded` is how long the last trio leader went on after its last audit record.
     pub(super) fn new(
         context: &mut StepContext<'_>,
         term: Term,
@@ -141,7 +143,9 @@ impl Leader {
         };
 
         context.observations.tracker.renew_traffic_probes();
-        leader.records.write(IncidentRef::None, Body::LeaderElected);
+        leader
+            .records
+            .write(IncidentRef::None, Body::TrioLeaderElected);
         if state.policy != Some(context.policy_digest) {
             let settings = context.options.policy.settings();
             leader
@@ -220,14 +224,14 @@ impl Leader {
         Changed::Nothing
     }
 
-    /// Takes over a committed audit record, if this leader wrote it.
+    /// Takes over a committed audit record, if this trio leader wrote it.
     pub(super) fn record_committed(
         &mut self,
         context: &mut StepContext<'_>,
         head: ChainHead,
         record: &AuditRecord,
     ) -> Changed {
-        // Only an intent of this term may start a plan (invariant 2). The leader of an earlier
+        // Only an intent of this term may start a plan (invariant 2). The trio leader of an earlier
         // term, even if it was this node, may have sent the steps of its intent already.
         // `reconcile` closes such intents instead.
         if record.written_by != context.options.me || record.term != self.records.term {
@@ -300,7 +304,7 @@ impl Leader {
         match decision.verdict {
             // A part of a dropped batch can still be committed, and so can the one that has
             // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
-            // that of an earlier leader, and the same plan ends with the first.
+            // that of an earlier trio leader, and the same plan ends with the first.
             DecidedAction::Act { .. } if self.execution.is_some() => {
                 if let Some(running) = &self.execution
                     && running.digest != digest
@@ -473,8 +477,8 @@ impl Leader {
         notes
     }
 
-    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent
-    /// again (invariant 10).
+    /// Reads back from Kafka what became of an earlier trio leader's plan. None of its steps is
+    /// sent again (invariant 10).
     ///
     /// The log does not show whether the last steps were sent, and a repeated step could undo a
     /// change that somebody has made since (decision 5). Until the outcome is recorded, the guard
@@ -504,10 +508,10 @@ impl Leader {
             return;
         };
 
-        // A broker that is cut off from the controllers shows old metadata, so the leader repeats
-        // the read-back until two brokers respond (decision 5), if two are healthy. But no metadata
-        // shows a request that a broker still holds. So the outcome lists a fast failover as an
-        // open request, and `open_requests.rs` watches its partitions.
+        // A broker that is cut off from the controllers shows old metadata, so the trio leader
+        // repeats the read-back until two brokers respond (decision 5), if two are healthy. But no
+        // metadata shows a request that a broker still holds. So the outcome lists a fast failover
+        // as an open request, and `open_requests.rs` watches its partitions.
         if !result.is_complete() {
             return self.reconcile(context, digest);
         }
@@ -536,7 +540,7 @@ impl Leader {
         self.probe_requests.awaits_metadata()
     }
 
-    /// Records a review, if this leader waits for it.
+    /// Records a review, if this trio leader waits for it.
     pub(super) fn receive_review(
         &mut self,
         incident: IncidentId,
@@ -613,7 +617,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether the leader may decide now, and sets when it decides again.
+    /// Returns whether the trio leader may decide now, and sets when it decides again.
     pub(super) fn may_decide(&mut self, now: Timestamp) -> bool {
         if !self.records.has_committed_all() {
             return false;
@@ -852,11 +856,11 @@ impl Leader {
         }
     }
 
-    /// Lets the leader not decide for as long as its last round took, if that has made a plan.
+    /// Lets the trio leader not decide for as long as its last round took, if that has made a plan.
     ///
     /// Each report starts a round, and each round plans again while a failure lasts. With thousands
     /// of partitions or a slow machine, the reports come faster than that. Without a pause, the
-    /// leader would read nothing else, not even Kafka's response to the running plan.
+    /// trio leader would read nothing else, not even Kafka's response to the running plan.
     pub(super) fn pause_after_planning(&mut self, now: Timestamp) {
         if let Some(began_at) = self.planning_began_at.take()
             && now.since(began_at) >= PLANNING_PAUSE_MIN
