@@ -1,4 +1,4 @@
-# An example for Alertmanager: one outage pages once, although both Tanist and the Prometheus rules notice it.
+# An example for Alertmanager: one outage pages a person once, although both Tanist and the Prometheus rules notice it.
 route:
   receiver: tickets
   group_by: [alertname, cluster]

@@ -249,7 +249,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L9", "each change that runs ends, and leaves no throttle"),
     (
         "L10",
-        "no written partition refuses writes for 60 s without a plan or a page",
+        "no written partition refuses writes for 60 s without a plan or a paging alert",
     ),
 ];
 

@@ -182,7 +182,7 @@ impl Conversation {
     /// Returns the command that the operator has chosen. It cannot be chosen a second time.
     fn take_choice(&mut self, typed: &str) -> Option<String> {
         let number = typed.trim_end_matches('.').parse().ok();
-        // The buttons of the page send the command itself.
+        // The buttons of the web page send the command itself.
         let place = self
             .choices
             .iter()

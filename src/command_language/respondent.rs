@@ -1,4 +1,4 @@
-//! Sending requests: the command line sends them to a node, and the page to its own node.
+//! Sending requests: the command line sends them to a node, and the web page to its own node.
 
 use super::address::AskError;
 use tanist_model::answer::response::OperatorResponse;

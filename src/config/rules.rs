@@ -30,7 +30,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let is_single = settings.is_single_node();
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
 
-    // The page may have no certificate, because an SSH tunnel can lead to it.
+    // The web page may have no certificate, because an SSH tunnel can lead to it.
     let public_url_problem = api
         .public_url
         .as_deref()

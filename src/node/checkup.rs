@@ -1,4 +1,4 @@
-//! Asks Kafka what this user may do, for `tanist doctor` and for the page of a node. It changes
+//! Asks Kafka what this user may do, for `tanist doctor` and for the web page of a node. It changes
 //! nothing.
 
 pub(crate) mod conclusions;

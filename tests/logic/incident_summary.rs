@@ -1,4 +1,4 @@
-//! Holds what `why`, the incident's page, `report`, alerts and the demo say against the one
+//! Holds what `why`, the incident's web page, `report`, alerts and the demo say against the one
 //! summary. The incidents have one fault or several at once.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -217,7 +217,7 @@ fn part_answers_for_its_whole_incidents_and_names_the_others() {
     let of_part = view(&ask(report).1);
     assert_eq!(of_part.incidents, all.incidents);
     assert_eq!(of_part.left_out, [oldest.id].into());
-    assert!(totals(&of_part).contains("left out, with their pages: inc-13"));
+    assert!(totals(&of_part).contains("left out, with their paging alerts: inc-13"));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //! | folder | content |
 //! | --- | --- |
 //! | [`fixture`] | sample values for tests |
-//! | [`answer`] | what commands, the page and the API show |
+//! | [`answer`] | what commands, the web page and the API show |
 //! | [`audit`] | the records of the audit log |
 //! | [`operator`] | requests of people, and alerts for them |
 //! | [`failover`] | observations, findings, plans, rulings and reviews |

@@ -168,7 +168,8 @@ impl Monitor {
         // These metrics count what Kafka's own ones count.
         let metadata_only = FreshFailures::default();
         for row @ (_, partition, _) in metadata.partitions_with_topics() {
-            // The page shows the lag of each broker instead of the number of lagging partitions.
+            // The metrics page shows the lag of each broker instead of the number of lagging
+            // partitions.
             metrics.partitions.add(
                 &problems(metadata, row, &metadata_only, Lag::default()),
                 partition.reassigning,

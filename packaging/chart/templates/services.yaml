@@ -8,7 +8,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  # Without a majority, no node is ready. People need the page then more than ever.
+  # Without a majority, no node is ready. People need the web page then more than ever.
   publishNotReadyAddresses: true
   # People are signed in at one node.
   sessionAffinity: ClientIP

@@ -70,8 +70,8 @@ impl Checks {
         )
     }
 
-    /// Returns whether the repeated alert is a page about a broker that has just failed anew, which
-    /// can need an approval at once.
+    /// Returns whether the repeated alert is a paging alert about a broker that has just failed
+    /// anew, which can need an approval at once.
     fn repeats_for_new_fault(&self, scene: Scene<'_>) -> bool {
         let Some((key, _)) = &scene.inbox.repeated else {
             return false;

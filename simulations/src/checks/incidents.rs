@@ -554,7 +554,7 @@ impl Checks {
 
 /// Returns whether Kafka has shrunk an ISR to this leader. With `replica.lag.time.max.ms=5000`,
 /// that can happen before Tanist knows the cause. No failover is possible then, and people get the
-/// page about the partitions.
+/// paging alert about the partitions.
 fn has_lost_all_followers(scene: Scene<'_>, leader: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     truth.replica_lag_max() <= Duration::from_secs(5)

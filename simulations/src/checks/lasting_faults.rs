@@ -13,13 +13,13 @@ use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Origin, PlanDigest, Step};
 
-/// How long a written partition may refuse writes without a plan or a page. Tanist gives a planned
-/// restart 50 s.
+/// How long a written partition may refuse writes without a plan or a paging alert. Tanist gives a
+/// planned restart 50 s.
 const UNATTENDED_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct LastingFaults {
-    /// Since when each written partition has refused writes without a plan or a page.
+    /// Since when each written partition has refused writes without a plan or a paging alert.
     unattended_since: BTreeMap<PartitionId, Timestamp>,
     /// The sum of all leader epochs, and when it last changed.
     leader_epochs: i64,
@@ -172,7 +172,8 @@ impl Checks {
                     "L10",
                     None,
                     format!(
-                        "{id} has refused writes for {UNATTENDED_MAX:?} without a plan or a page"
+                        "{id} has refused writes for {UNATTENDED_MAX:?} without a plan or a paging \
+                         alert"
                     ),
                 );
             }
@@ -246,12 +247,13 @@ fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
     })
 }
 
-/// Returns whether a page reports partitions in trouble, all brokers, or one of this partition.
+/// Returns whether a paging alert reports partitions in trouble, all brokers, or one of this
+/// partition.
 fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
     let replicas = truth.replicas(id).unwrap_or_default();
     let names: Vec<String> = replicas.iter().map(ToString::to_string).collect();
-    // While a broker works, a page about all of them would send people the wrong way.
+    // While a broker works, a paging alert about all of them would send people the wrong way.
     let are_all_down = !truth
         .registrations()
         .keys()

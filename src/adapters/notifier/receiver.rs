@@ -199,7 +199,7 @@ impl Message<'_> {
         format!("Kafka cluster {} · {time}{more}", self.cluster)
     }
 
-    /// Returns the address of the incident's page.
+    /// Returns the address of the incident's web page.
     fn link(&self) -> Option<String> {
         let incident = self.alert.notification.incident?;
         Some(format!(

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::notifier::server::{OK, Received, Reply, Server};
 use crate::notifier::{Node, crash, receiver, secret_file};
 
-/// Sends an alert that becomes a page and then ends. Returns all requests.
+/// Sends an alert that becomes a paging alert and then ends. Returns all requests.
 async fn story(server: &Server, receiver: Receiver, counts: [usize; 3]) -> Vec<Received> {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(1, vec![receiver], folder.path().join("alerts.json")).await;

@@ -184,7 +184,9 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &AutoTestbe
     };
 
     let status = testbed
-        .await_status("one page", |status| status.alerts.iter().any(is_page))
+        .await_status("one paging alert", |status| {
+            status.alerts.iter().any(is_page)
+        })
         .await;
     let pages = status.alerts.iter().filter(|alert| alert.is_ongoing_page());
     assert_eq!(pages.count(), 1, "{:?}", status.alerts);

@@ -39,7 +39,7 @@ pub(crate) async fn failed_directory_is_named_until_it_is_repaired(testbed: &Aut
     let is_open = |alert: &Notification| alert.key == key && !alert.is_over;
     let is_page = |alert: &Notification| is_open(alert) && alert.level == AlertLevel::Page;
     let status = testbed
-        .await_status("the page about the directory", |status| {
+        .await_status("the paging alert about the directory", |status| {
             status.alerts.iter().any(is_page)
         })
         .await;

@@ -55,7 +55,7 @@ pub(crate) async fn burst_of_acks_one_survives_two_pauses(testbed: &AutoTestbed)
 
     let (cut, _) = cut_off_followers(testbed, &loaded).await;
     let status = testbed
-        .await_status("a page with the number of records", |status| {
+        .await_status("a paging alert with the number of records", |status| {
             format!("{:?}", status.alerts).contains("would delete at least")
         })
         .await;

@@ -151,7 +151,7 @@ fn two_recovered_nodes_page_and_stay_paused() {
         start(nodes, 2).await;
 
         for id in [1, 2] {
-            until("a page about two trios", PATIENCE, async || {
+            until("a paging alert about two trios", PATIENCE, async || {
                 let alerts = nodes.status(id).await?["alerts"].to_string();
                 alerts.contains("two-trios").then_some(())
             })

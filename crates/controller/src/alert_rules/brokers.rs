@@ -1085,7 +1085,7 @@ pub(super) fn refused_authentication_problem(situation: Situation<'_>) -> Option
 
     let mut refusing = authentication_refused_by_some(situation);
 
-    // The page stays until writes are seen again, also on a node that has never seen any.
+    // The paging alert stays until writes are seen again, also on a node that has never seen any.
     let is_paged = state
         .alerts
         .get(AUTHENTICATION)

@@ -104,7 +104,7 @@ impl<'a> FailedLogDirs<'a> {
         }
     }
 
-    /// Returns a problem for each broker. It is a page if clients notice it.
+    /// Returns a problem for each broker. It is a paging alert if clients notice it.
     pub(super) fn problems(&self, unhealthy: &[UnhealthyPartition]) -> Vec<AlertProblem> {
         let mut problems = Vec::new();
         for (&broker, dirs) in &self.brokers {

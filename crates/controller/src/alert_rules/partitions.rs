@@ -138,7 +138,8 @@ pub(super) fn responsible_alert(
         .max_by_key(|(id, incident)| {
             let is_awaited = partition.availability == Availability::NoLeader
                 && partition.blame.down.contains(&incident.broker);
-            // The alert of a planned restart pages late. That must not delay the page of a failure.
+            // The alert of a planned restart pages a person late. That must not delay the paging
+            // alert of a failure.
             let pages_late = partition.availability == Availability::RefusesWrites
                 && matches!(
                     state.cause_of(incident),
@@ -268,7 +269,8 @@ pub(super) fn cluster_problem(
 
     // The incidents of a deleted cluster never end, and must not hide that there is a new one.
     let is_other_cluster = error == Some(ProbeError::WrongCluster);
-    // Incidents page for their partitions, which a node that has never read the metadata lacks.
+    // Incidents page a person for their partitions, which a node that has never read the metadata
+    // lacks.
     let is_cluster_unknown = snapshot.metadata.brokers.is_empty();
     if (outages.is_empty() || is_other_cluster || is_cluster_unknown)
         && let Some(error) = error

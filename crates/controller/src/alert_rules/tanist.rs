@@ -219,7 +219,8 @@ fn missing_readings_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     Some(AlertProblem::ticket("readings", text, MISSING_READINGS_MAX))
 }
 
-/// Returns a page for each node that has stopped with a faulty Raft log, until it reports again.
+/// Returns a paging alert for each node that has stopped with a faulty Raft log, until it reports
+/// again.
 fn raft_log_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     let key = |node: NodeId| format!("raft-log-{node}");
     let page = |node, text| AlertProblem::new(key(node), text, AlertLevel::Page, Duration::ZERO);
@@ -228,7 +229,7 @@ fn raft_log_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         problems.push(page(*node, faulted_node(*node, reason)));
     }
 
-    // If this node has restarted since the fault, it only knows the recorded page.
+    // If this node has restarted since the fault, it only knows the recorded paging alert.
     for missing in &situation.snapshot.missing {
         if let MissingData::Report(node) = missing
             && !situation.faults.contains_key(node)

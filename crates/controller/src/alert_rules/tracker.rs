@@ -47,7 +47,7 @@ fn confirmed_failures(situation: Situation<'_>) -> FreshFailures {
     FreshFailures::of(confirmed, situation.readings)
 }
 
-/// Returns whether a problem will become a page if it lasts, but is not one yet.
+/// Returns whether a problem will become a paging alert if it lasts, but is not one yet.
 fn is_no_page_yet(
     problem: &AlertProblem,
     level: Option<AlertLevel>,
@@ -201,10 +201,10 @@ impl AlertTracker {
             .map(|problem| (self.level(now.at, &problem), problem))
             .collect();
 
-        // If the reason for an outage changes, its page stays until the alert about the new reason
-        // has become one. When Kafka has just begun to respond again, such a reason is not known
-        // yet: the metadata from before the outage shows healthy partitions. Nor is it known just
-        // after an election, which erases the evidence of waiting writes.
+        // If the reason for an outage changes, its paging alert stays until the alert about the new
+        // reason has become one. When Kafka has just begun to respond again, such a reason is not
+        // known yet: the metadata from before the outage shows healthy partitions. Nor is it known
+        // just after an election, which erases the evidence of waiting writes.
         let may_get_other_page = now.at < self.may_be_outdated_until
             || self.has_inherited_waits
             || problems
@@ -303,9 +303,9 @@ impl AlertTracker {
         self.lasting.get(key).map(|times| times.first_seen_at)
     }
 
-    /// Returns when a problem began. People hear of it only after it has lasted for a while. A page
-    /// begins when clients notice something, also if its broker has had an incident for much
-    /// longer.
+    /// Returns when a problem began. People hear of it only after it has lasted for a while. A
+    /// paging alert begins when clients notice something, also if its broker has had an incident
+    /// for much longer.
     fn began_wall_ms(&self, now: Now, problem: &AlertProblem, level: AlertLevel) -> u64 {
         let is_page = level == AlertLevel::Page;
         let times = problem

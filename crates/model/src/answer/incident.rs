@@ -53,7 +53,8 @@ pub struct IncidentsView {
     pub pages: Vec<PageReport>,
     /// Whether the period has more incidents than one answer can contain.
     pub has_more: bool,
-    /// The times without stored audit records that can hide an incident, a page, or the end of one.
+    /// The times without stored audit records that can hide an incident, a paging alert, or the end
+    /// of one.
     #[serde(default)]
     pub unknown: Vec<Period>,
     /// The incidents of the period that are not listed, because their first audit records are
@@ -63,7 +64,7 @@ pub struct IncidentsView {
 }
 
 impl IncidentsView {
-    /// Returns whether the audit records show no end of an incident or of a page.
+    /// Returns whether the audit records show no end of an incident or of a paging alert.
     pub fn has_open_ends(&self) -> bool {
         self.incidents.iter().any(|one| one.end.is_none())
             || self.pages.iter().any(|one| one.ended_wall_ms.is_none())
@@ -73,9 +74,9 @@ impl IncidentsView {
 /// A time in which an alert had the level page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PageReport {
-    /// The title that the page had for the longest time.
+    /// The title that the paging alert had for the longest time.
     pub title: String,
-    /// When the problem began, when Tanist sent the page, and when the problem was over, in
+    /// When the problem began, when Tanist sent the paging alert, and when the problem was over, in
     /// milliseconds since 1970 UTC.
     pub began_wall_ms: u64,
     pub sent_wall_ms: u64,
@@ -83,7 +84,8 @@ pub struct PageReport {
 }
 
 impl PageReport {
-    /// Finds the pages in audit records, which come oldest first. Returns the newest page first.
+    /// Finds the paging alerts in audit records, which come oldest first. Returns the newest paging
+    /// alert first.
     pub fn all_in<'a>(records: impl IntoIterator<Item = &'a AuditRecord>) -> Vec<Self> {
         let mut open: BTreeMap<&String, Vec<(u64, &Notification)>> = BTreeMap::new();
         let mut pages = Vec::new();
@@ -115,7 +117,7 @@ impl PageReport {
         pages
     }
 
-    /// Sums up the versions of one page, each with the time when it was sent.
+    /// Sums up the versions of one paging alert, each with the time when it was sent.
     fn of(versions: &[(u64, &Notification)], ended_wall_ms: Option<u64>) -> Option<Self> {
         let (sent_wall_ms, first) = *versions.first()?;
         let ends = versions
@@ -129,7 +131,7 @@ impl PageReport {
             .filter(|((_, alert), _)| !alert.is_over)
             .max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
 
-        // A page can keep its level for some seconds after its problem has ended.
+        // A paging alert can keep its level for some seconds after its problem has ended.
         let ended_wall_ms = match versions.last() {
             Some((sent, alert)) if alert.is_over => Some(*sent),
             _ => ended_wall_ms,

@@ -1,5 +1,5 @@
 //! What a failure has cost clients: the sum of its recorded outages ([`WriteOutage`]), beside an
-//! estimate for Kafka alone. Answers, alerts and pages take their figures from here, and the
+//! estimate for Kafka alone. Answers, alerts and web pages take their figures from here, and the
 //! simulator compares them with the truth (check S17).
 
 use std::collections::{BTreeMap, BTreeSet};

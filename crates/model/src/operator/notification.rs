@@ -56,7 +56,7 @@ impl Notification {
         self.level != AlertLevel::Information && !self.is_over
     }
 
-    /// Returns whether this is a page whose problem still lasts.
+    /// Returns whether this is a paging alert whose problem still lasts.
     pub fn is_ongoing_page(&self) -> bool {
         self.level == AlertLevel::Page && !self.is_over
     }

@@ -75,8 +75,8 @@ fn payload(message: &Message<'_>, level: AlertLevel) -> Json {
 
 /// Returns the key by which PagerDuty recognises the alert.
 ///
-/// PagerDuty sends no new notification when an open alert becomes more urgent. A page therefore has
-/// a key of its own.
+/// PagerDuty sends no new notification when an open alert becomes more urgent. A paging alert
+/// therefore has a key of its own.
 fn dedup_key(message: &Message<'_>, level: AlertLevel) -> String {
     let suffix = if level == AlertLevel::Page {
         "/page"

@@ -87,7 +87,7 @@ impl HistoryReader {
 
         let mut unknown = Vec::new();
         for (_, gap) in self.unknown_periods().await? {
-            // The first stored version of such a page does not show when it was sent.
+            // The first stored version of such a paging alert does not show when it was sent.
             if !left_out.is_empty() {
                 pages.retain(|page| !gap.contains(page.began_wall_ms));
             }

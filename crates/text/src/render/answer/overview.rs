@@ -134,8 +134,8 @@ pub fn overview(
     }
 }
 
-/// Returns the alert that the first line is about. Some pages are not about partitions, for example
-/// if no client can connect.
+/// Returns the alert that the first line is about. Some paging alerts are not about partitions, for
+/// example if no client can connect.
 pub(crate) fn headline_alert(view: &StatusView) -> Option<&Notification> {
     let is_outage = |alert: &&Notification| alert.is_ongoing_page() && alert.key != LOST_RECORDS;
     if view.impacts.is_empty() {

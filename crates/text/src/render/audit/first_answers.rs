@@ -1,5 +1,5 @@
 //! The three questions after a failure: who leads now, were records lost, and how long did writes
-//! stop? `tanist why`, the incident's page and its report all begin with these answers.
+//! stop? `tanist why`, the incident's web page and its report all begin with these answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

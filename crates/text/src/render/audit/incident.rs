@@ -40,8 +40,8 @@ use crate::{Text, actions, text};
 /// The name of the stage at which the plan is ready.
 const CONFIRMED: &str = "Confirmed";
 
-const OTHER_LOSSES: &str =
-    "Records that were lost outside of an incident appear only as a page, or in their change.";
+const OTHER_LOSSES: &str = "Records that were lost outside of an incident appear only as a paging \
+     alert, or in their change.";
 
 /// An incident with everything that its audit records say about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -624,7 +624,7 @@ fn losses(failures: &[IncidentReport]) -> Vec<String> {
     lines
 }
 
-/// Lists the pages. They also show refused writes, and outages in which no broker failed.
+/// Lists the paging alerts. They also show refused writes, and outages in which no broker failed.
 fn pages(view: &IncidentsView, style: Style) -> String {
     let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
     for page in &view.pages {
@@ -653,14 +653,14 @@ fn pages(view: &IncidentsView, style: Style) -> String {
     }
 }
 
-/// A page without an end counts until the end of the period.
+/// A paging alert without an end counts until the end of the period.
 fn page_time(page: &PageReport, view: &IncidentsView) -> Duration {
     let until = view.until_wall_ms.unwrap_or(u64::MAX).min(view.now_wall_ms);
     let end = page.ended_wall_ms.unwrap_or(until);
     Duration::from_millis(end.saturating_sub(page.began_wall_ms))
 }
 
-/// Returns for how long the problem of any page lasted. Problems that overlap count once.
+/// Returns for how long the problem of any paging alert lasted. Problems that overlap count once.
 fn time_with_pages(view: &IncidentsView) -> Duration {
     let mut pages = Vec::from_iter(&view.pages);
     pages.sort_by_key(|page| page.began_wall_ms);
@@ -737,8 +737,9 @@ pub fn totals(view: &IncidentsView) -> String {
     }
     if !view.left_out.is_empty() {
         period = format!(
-            "Incidents without their first audit records are left out, with their pages: {}. Their \
-             stored outages still count in the total. {period}, apart from these incidents",
+            "Incidents without their first audit records are left out, with their paging alerts: \
+             {}. Their stored outages still count in the total. {period}, apart from these \
+             incidents",
             join_and(&view.left_out)
         );
     }
@@ -749,7 +750,7 @@ pub fn totals(view: &IncidentsView) -> String {
         0 => String::new(),
         count => format!(
             " Tanist sent {} about problems that lasted {} in total.",
-            count_text(count, "page"),
+            count_text(count, "paging alert"),
             duration_text(time_with_pages(view))
         ),
     };

@@ -88,7 +88,7 @@ pub(crate) fn plan(view: &PlanView, style: Style) -> Text {
     plan_with(view, &next, style)
 }
 
-/// Returns a complete plan for a page that has buttons beside it.
+/// Returns a complete plan for a web page that has buttons beside it.
 pub fn plan_without_actions(view: &PlanView, style: Style) -> String {
     plan_with(view, &[], style).plain()
 }
