@@ -353,7 +353,7 @@ fn every_replica_has_a_score_or_a_reason() {
 fn every_reason_against_a_replica_is_reported() {
     for (reason, extra) in [
         ("NotInIsr", "p0..p5 led b1 of 1,2,3 isr 1,3\n"),
-        ("LogEndUnknown", "ends p0..p5 1=1000 3=1000\n"),
+        ("LogEndOffsetUnknown", "ends p0..p5 1=1000 3=1000\n"),
         (
             "Unreachable",
             "n1 sees b2 late 10ms\nn2 sees b2 late 10ms\n",
