@@ -85,7 +85,7 @@ pub struct Kafka {
     registrations: BTreeMap<BrokerId, BrokerRegistration>,
     metadata_log_end_offset: u64,
     metadata_log_growth: VecDeque<(Timestamp, u64)>,
-    /// The log end before the first entry of `metadata_log_growth`.
+    /// The log end offset before the first entry of `metadata_log_growth`.
     metadata_log_end_offset_before: u64,
 
     brokers: BTreeMap<BrokerId, Broker>,

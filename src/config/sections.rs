@@ -483,7 +483,7 @@ settings! {
     pub struct MetricsSection {
         /// Metrics for each topic, partition and consumer group: "none", or "kafka_exporter" to use
         /// its names, so that its dashboards work. They make up most of the metrics page in a large
-        /// cluster. Only the leading node shows them, so that sums over all nodes are right.
+        /// cluster. Only the trio leader shows them, so that sums over all nodes are right.
         topics: TopicMetricNames, default TopicMetricNames::None;
     }
 }

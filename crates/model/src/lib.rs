@@ -17,19 +17,24 @@
 //!
 //! The main words, which have the same meaning in code, logs, tests and documentation:
 //!
-//! - **finding**: a failure kind, with its evidence and each node's vote.
-//! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
-//!   It is a story for people. Decisions read the [status of the broker](failover::broker_status).
-//! - **suspicion**: a failure of a broker that may last although nothing shows it.
+//! - **alert**: something that a person should look at.
+//! - **answer**, **response**: what Tanist tells a person, or the language model tells Tanist; what
+//!   a broker or a node sends back.
+//! - **approval**: a named person lets a plan run.
+//! - **audit record**: one entry of the audit log, which is replicated and hash-chained.
 //! - **canary partition**: the one partition that a recovered broker leads before it gets the
 //!   others back.
-//! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.
-//! - **guard**, **objection**: the independent check of a plan; one reason why it stops the plan.
-//! - **approval**: a named person lets a plan run.
-//! - **review**: what the language model said about a plan.
-//! - **alert**: something that a person should look at.
 //! - **change**: what a person has requested, such as more replicas (`chg-31`).
-//! - **audit record**: one entry of the audit log, which is replicated and hash-chained.
+//! - **finding**: a failure kind, with its evidence and each node's vote.
+//! - **gap**: a range of audit records that is not stored.
+//! - **guard**, **objection**: the independent check of a plan; one reason why it stops the plan.
+//! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
+//!   It is a story for people. Decisions read the [status of the broker](failover::broker_status).
+//! - **missing records**: records that a partition's leader has and a follower lacks.
+//! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.
+//! - **review**: what the language model said about a plan.
+//! - **suspicion**: a failure of a broker that may last although nothing shows it.
+//! - **trio leader**: the leader of Tanist's own Raft group, which makes the decisions.
 //!
 //! # Example
 //!

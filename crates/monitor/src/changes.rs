@@ -132,7 +132,7 @@ mod tests {
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 
     /// Passes one version of the metadata after the other to a monitor. A line `gap` stands for a
-    /// reading without an answer.
+    /// reading without a response.
     fn counts(metadata_views: &[&str]) -> (u64, u64, Vec<(i32, u64)>) {
         let mut monitor = Monitor::default();
         for (number, text) in (1..).zip(metadata_views) {

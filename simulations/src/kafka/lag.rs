@@ -17,7 +17,7 @@ use tanist_model::basics::time::Timestamp;
 pub(super) struct FetchedRecords {
     index: PartitionIndex,
     epoch: LeaderEpoch,
-    /// The leader's log end at the time of the fetch.
+    /// The leader's log end offset at the time of the fetch.
     end: u64,
 }
 

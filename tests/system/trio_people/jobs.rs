@@ -178,9 +178,9 @@ async fn ask_while_followers_are_cut_off(
         "b1 must accept records"
     );
 
-    // Each node reads the log ends at its own time. The impact in `status` comes from the trio
-    // leader's readings, and `whatif` uses those of the node that is asked. The first reading can
-    // also come before these records, and then shows only one of the followers.
+    // Each node reads the log end offsets at its own time. The impact in `status` comes from the
+    // trio leader's readings, and `whatif` uses those of the node that is asked. The first reading
+    // can also come before these records, and then shows only one of the followers.
     until(
         "the impact and its cause on both nodes",
         PATIENCE,

@@ -16,8 +16,8 @@ use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::timeouts::BrokerTimeout;
 use crate::settings::mode::Mode;
 
-/// What Tanist can do on this cluster with these settings. All of it comes from answers, never from
-/// a change.
+/// What Tanist can do on this cluster with these settings. All of it comes from Kafka's responses,
+/// never from a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Checkup {
     pub cluster: String,

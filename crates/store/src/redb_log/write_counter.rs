@@ -4,7 +4,7 @@
 //! have forgotten a vote or an acknowledgement. The counter reveals this, and costs one more small
 //! sync per write.
 //!
-//! The counter cannot detect that the whole directory was restored from a copy. The Raft leader
+//! The counter cannot detect that the whole directory was restored from a copy. The trio leader
 //! detects that: see [`tanist_consensus::PeerFault`].
 
 use std::fs::{File, OpenOptions};

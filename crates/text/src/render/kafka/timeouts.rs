@@ -30,7 +30,7 @@ const LOST_CONTROLLER: &str = "If the host had the active controller, brokers wi
 const BROKERS_GAIN: &str = "In trials with the clients' settings above, writes then paused for \
     about 4 s instead of 13 s.";
 
-const BROKERS_PRICE: &str = "Each broker needs a restart. Brokers repeat requests that a slow \
+const BROKERS_PRICE: &str = "Each broker needs a restart. Brokers repeat requests to which a slow \
     controller does not respond in time, also those of Tanist. A fast failover that runs \
     late can cost a replica, if a second one falls out of sync meanwhile.";
 

@@ -15,7 +15,7 @@ use tanist_model::change::plan::TopicToCreate;
 /// No broker has had an epoch this far ahead of its current one.
 const UNUSED_EPOCH_DISTANCE: i64 = 1_000_000;
 
-/// Sends one request about a topic. Returns `ok`, the name of Kafka's error, or `no answer`.
+/// Sends one request about a topic. Returns `ok`, the name of Kafka's error, or `no response`.
 pub(super) async fn send_and_name_result(
     controller: &Connection,
     metadata_log: &MetadataLog,
