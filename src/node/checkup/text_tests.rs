@@ -82,7 +82,7 @@ fn doctor_says_first_whether_tanist_is_ready() {
         the host is lost        about 60 s      about 60 s   about 10 s             about 3.4 s
         clients cannot connect  until repaired  about 60 s   about 3.4 s            about 3.4 s
         the disk hangs          until repaired  about 60 s   about 43 s             about 3.4 s
-        followers cannot fetch   until repaired  about 6.4 s  about 6.4 s            about 0 s
+        followers cannot fetch  until repaired  about 6.4 s  about 6.4 s            about 0 s
         These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
           with 6 and 500 partitions. They assume that the active controller survives. The last two columns are for
           clients that connect after the failure, with Tanist.
@@ -140,11 +140,11 @@ fn doctor_says_first_whether_tanist_is_ready() {
         add partitions (tanist change)                              yes
         change topic settings (tanist change)                       yes
         create topics (tanist change)                               no: the user lacks Create on the cluster
-        limit the traffic of reassignments (tanist change)                 yes
-        compare surviving replicas (tanist recover)                   yes
+        limit the traffic of reassignments (tanist change)          yes
+        compare surviving replicas (tanist recover)                 yes
 
-        This user has permissions that Tanist does not need (IdempotentWrite on the cluster; Write and Delete on topics).
-          If Kafka has an authorizer, create a user that has only the permissions in `tanist doctor --acls`.
+        This user has permissions that Tanist does not need (IdempotentWrite on the cluster; Write and Delete on
+          topics). If Kafka has an authorizer, create a user that has only the permissions in `tanist doctor --acls`.
     "#]].assert_eq(&doctor_text(Mode::Auto, &missing));
 }
 
@@ -173,7 +173,7 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
         the host is lost        about 60 s      about 60 s   about 10 s             about 3.4 s
         clients cannot connect  until repaired  about 60 s   about 3.4 s            about 3.4 s
         the disk hangs          until repaired  about 60 s   about 43 s             about 3.4 s
-        followers cannot fetch   until repaired  about 6.4 s  about 6.4 s            about 0 s
+        followers cannot fetch  until repaired  about 6.4 s  about 6.4 s            about 0 s
         These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
           with 6 and 500 partitions. They assume that the active controller survives. The last two columns are for
           clients that connect after the failure, with Tanist.
@@ -232,7 +232,7 @@ fn doctor_says_what_happens_without_permission_to_fail_over() {
         the host is lost        about 60 s      about 60 s      about 10 s             about 10 s
         clients cannot connect  until repaired  until repaired  until repaired         until repaired
         the disk hangs          until repaired  until repaired  until repaired         until repaired
-        followers cannot fetch   until repaired  until repaired  until repaired         until repaired
+        followers cannot fetch  until repaired  until repaired  until repaired         until repaired
         These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
           with 6 and 500 partitions. They assume that the active controller survives. The last two columns are for
           clients that connect after the failure, with Tanist.

@@ -437,7 +437,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         "Topics: t1"
         Statements from when the plan was made:
         S1 2 of 3 nodes see that b1 is unreachable.
-        S2 Pings to the client port of b1: responding so far for n3 (last response 115 ms ago); connections refused for n1 and n2 (last response 15 ms ago).
+        S2 Pings to the client port of b1: connections refused for n1 and n2 (last response 15 ms ago); responding so far for n3 (last response 115 ms ago).
         S3 It is not measured yet whether b1 still stores Kafka's metadata log.
         S4 The followers of b1 get no new records from it.
         S5 This is the only known outage of b1 in the last 24 h.

@@ -210,8 +210,8 @@ fn timeout_is_compared_with_the_silence() {
     expect![[r#"
         inc-4: with a timeout of 6 s instead of 1 s, Tanist would have done nothing about this silence, because b1 responded again after 3 s.
         inc-4: with a timeout of 2 s instead of 1 s, Tanist would have decided 1 s later, because b1 was silent for at least 3 s.
-        inc-4: it is not known what Tanist would have done with a timeout of 6 s instead of 1 s. The audit records show that b1 was silent for 1.50 s, but not when
-          it responded again."#]].assert_eq(&cases.map(|(entries, set)| headline(entries, set)).join("\n"));
+        inc-4: it is not known what Tanist would have done with a timeout of 6 s instead of 1 s. The audit records show that b1 was silent for 1.50 s, but not
+          when it responded again."#]].assert_eq(&cases.map(|(entries, set)| headline(entries, set)).join("\n"));
 }
 
 #[test]
@@ -237,8 +237,8 @@ fn differences_and_mistakes_are_explained() {
     decision.snapshot.constraints.paused = true;
     texts.push(text(&entries, ""));
     expect![[r#"
-        cannot try act.failback_after, because the audit records do not show its effect. These settings work: act.mode, act.fast_failover, approval.second_person,
-          detect.timeout, guard.blast_radius, score.rack_weight, score.load_weight, score.health_weight and score.promotion.BROKER
+        cannot try act.failback_after, because the audit records do not show its effect. These settings work: act.mode, act.fast_failover,
+          approval.second_person, detect.timeout, guard.blast_radius, score.rack_weight, score.load_weight, score.health_weight and score.promotion.BROKER
         ----
         guard.blast_radius has an invalid value: must be from 0.0 to 0.5; example: 0.34
         ----

@@ -604,7 +604,8 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
         t1-0       app-1   1 s    100      -             as fast as producers
         t1-1       app-1   1 s    100      -             as fast as producers
 
-        Tanist sees no consumer group billing. It may have been deleted, or Tanist may lack the Describe permission on it.
+        Tanist sees no consumer group billing. It may have been deleted, or Tanist may lack the Describe permission on
+          it.
         Tanist sees no consumer groups.
         Kafka hides groups from users that lack the Describe permission on them.
     "#]]

@@ -175,7 +175,7 @@ mod tests {
         expect![[r#"
             EFFECT                                    BEFORE             FORECAST           MEASURED
             duration                                  -                  4 min              4 min 11 s
-            moved data                               -                  12 GB              12 GB
+            moved data                                -                  12 GB              12 GB
             fullest disk                              58 %               61 %               60 %
             most leaders on a broker                  210 % of the mean  104 % of the mean  104 % of the mean
             most traffic from producers on a broker   120 % of the mean  -                  190 % of the mean

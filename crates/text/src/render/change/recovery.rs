@@ -684,11 +684,11 @@ mod tests {
               does    elects the best replica (an unclean election): b3 for 1 partition
               then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
                         in sync.
-              ranking orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
-                        1000) would lose at least 4000 records
+              ranking orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1,
+                        log end offset 1000) would lose at least 4000 records
               missing b1 is down, so Tanist cannot compare its replica of orders-0.
-              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
-                        at least 4000 records. Tanist then stops and pages you.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That
+                        loses at least 4000 records. Tanist then stops and pages you.
               undo    Not possible: all other replicas delete the records that the new leader lacks, also those
                         that return later.
         "#]].assert_eq(&text);
@@ -709,11 +709,11 @@ mod tests {
                       removes the replica on b1 from orders-0, because b1 is not registered
               then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
                         in sync.
-              ranking orders-0: b3 (epoch 1, log end offset 5000) is the best and loses at least 1 record; b2 (epoch 1,
-                        log end offset 1000) would lose at least 4001 records
+              ranking orders-0: b3 (epoch 1, log end offset 5000) is the best and loses at least 1 record; b2
+                        (epoch 1, log end offset 1000) would lose at least 4001 records
               missing b1 is not registered, so Tanist cannot compare its replica of orders-0.
-              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
-                        at least 4001 records. Tanist then stops and pages you.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That
+                        loses at least 4001 records. Tanist then stops and pages you.
                       Transactions are open in orders-0. If the end of one is lost, consumers with
                         read_committed stop there until you abort it. An abort drops its records, even if the
                         producer had committed them.
@@ -739,11 +739,12 @@ mod tests {
                         registered
               then    Clients can read __consumer_offsets-0. Writes with acks=all work again as soon as enough
                         replicas are in sync.
-              ranking __consumer_offsets-0: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number
-                        of records; b2 (epoch 1, log end offset 1000) would lose at least 4000 records
-              missing b1 is down or not registered, so Tanist cannot compare its replica of __consumer_offsets-0.
-              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
-                        at least 4000 records. Tanist then stops and pages you.
+              ranking __consumer_offsets-0: b3 (epoch 1, log end offset 5000) is the best and loses an unknown
+                        number of records; b2 (epoch 1, log end offset 1000) would lose at least 4000 records
+              missing b1 is down or not registered, so Tanist cannot compare its replica of
+                        __consumer_offsets-0.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That
+                        loses at least 4000 records. Tanist then stops and pages you.
                       It is not known whether transactions are open in __consumer_offsets-0. They can block
                         consumers with read_committed.
                       __consumer_offsets holds the offsets of consumer groups. Groups whose commits are lost
@@ -783,21 +784,21 @@ mod tests {
               does    elects the best replica (an unclean election): b3 for 1000 partitions
               then    Clients can read 1000 partitions (orders-0..999). Writes with acks=all work again as soon
                         as enough replicas are in sync.
-              ranking orders-900: b3 (epoch 1, log end offset 5000) is the best and loses at least 500 records; b2
-                        (epoch 1, log end offset 1000) would lose at least 4500 records
-                      orders-800: b3 (epoch 1, log end offset 5000) is the best and loses at least 20 records; b2
-                        (epoch 1, log end offset 1000) would lose at least 4020 records
-                      orders-700: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number of records;
-                        b2 (epoch 1, log end offset 1000) would lose at least 4000 records
-                      orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
-                        1000) would lose at least 4000 records
-                      orders-1: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1, log end offset
-                        1000) would lose at least 4000 records
+              ranking orders-900: b3 (epoch 1, log end offset 5000) is the best and loses at least 500 records;
+                        b2 (epoch 1, log end offset 1000) would lose at least 4500 records
+                      orders-800: b3 (epoch 1, log end offset 5000) is the best and loses at least 20 records;
+                        b2 (epoch 1, log end offset 1000) would lose at least 4020 records
+                      orders-700: b3 (epoch 1, log end offset 5000) is the best and loses an unknown number of
+                        records; b2 (epoch 1, log end offset 1000) would lose at least 4000 records
+                      orders-0: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1,
+                        log end offset 1000) would lose at least 4000 records
+                      orders-1: b3 (epoch 1, log end offset 5000) is the best and loses nothing; b2 (epoch 1,
+                        log end offset 1000) would lose at least 4000 records
                       and 995 more partitions; the largest known losses come first (all of them: -o json)
               missing b1 is down, so Tanist cannot compare its replica of 1000 partitions (orders-0..999).
-              warning If the best replica fails just before the election, Kafka elects the next replica. That loses
-                        at least 4000520 records if it happens to 1000 partitions. Tanist then stops and pages
-                        you.
+              warning If the best replica fails just before the election, Kafka elects the next replica. That
+                        loses at least 4000520 records if it happens to 1000 partitions. Tanist then stops and
+                        pages you.
               undo    Not possible: all other replicas delete the records that the new leader lacks, also those
                         that return later.
         "#]].assert_eq(&text);

@@ -590,8 +590,8 @@ mod tests {
             Stop the reassignment for a while: tanist change pause chg-31 --reason TEXT
             End it: tanist reject chg-31 --reason TEXT
 
-            chg-31, requested by ada, is paused by ada ("too slow"), but the reassignment continues until somebody runs
-              `tanist resume`; 3 of 12 partitions are reassigned
+            chg-31, requested by ada, is paused by ada ("too slow"), but the reassignment continues until
+              somebody runs `tanist resume`; 3 of 12 partitions are reassigned
 
             Balance the replicas.
 

@@ -160,8 +160,8 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
         &OperatorResponse::Status(Box::new(view)),
         expect![[r#"
             no broker is known yet, no open incidents, no alerts (03:32:00 UTC)
-            TANIST CANNOT ACT: it has no trio leader, because two of its three nodes must reach each other. Start the nodes
-              that are down and check the network between them. If nodes have lost their data, see "Lost disks" in
+            TANIST CANNOT ACT: it has no trio leader, because two of its three nodes must reach each other. Start the
+              nodes that are down and check the network between them. If nodes have lost their data, see "Lost disks" in
               docs/guides/backups.md.
             PAUSED by the file PAUSE in the data directory of n1. To continue, delete this file:
               `tanist node resume --config FILE` does this.
@@ -222,8 +222,8 @@ fn status_says_how_to_get_missing_data() {
             `tanist doctor --acls --config FILE` to see how to give this node's user the missing permissions
           the cluster metadata (different cluster): this node belongs to cluster MkU3OEVBNTcwNTJENDM2Qg: correct its
             bootstrap servers, or follow "Kafka was recreated" in docs/guides/troubleshooting.md
-          the active controller and the metadata lag (no response): check that Kafka is running, and that this node can
-            reach its addresses
+          the active controller and the metadata lag (no response): check that Kafka is running, and that this node
+            can reach its addresses
 
         Data that this node lacks
           the active controller and the metadata lag (no response)
