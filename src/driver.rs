@@ -1,5 +1,10 @@
-//! The event loop of a node: passes events to the controller and carries out its effects through
-//! the ports.
+//! The event loop of a node: passes events to the controller, and carries out its effects through
+//! the ports to Kafka, Raft and the language model.
+//!
+//! After a crash, the loop gets the closed and refused connections from the pings
+//! (`probe/pings.rs`), and passes each to `Controller::step`. The effects that come back send this
+//! node's report to the other nodes. On the trio leader, they later propose the failover to Raft
+//! and send it to Kafka.
 //!
 //! The driver makes no decisions. Slow work runs in separate tasks and returns as an event, so it
 //! never blocks the loop.
@@ -37,8 +42,8 @@ use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::changeable::ChangedSettings;
 
-/// How long the language model may take. A small one on a busy machine can need a minute. A late
-/// answer is recorded, too.
+/// How long the language model may take to review a plan. A small model on a busy machine can need
+/// a minute. A review is still recorded if the plan no longer waits for it.
 pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An operator's request that waits for its answer.
@@ -52,18 +57,19 @@ pub struct PendingRequest {
 #[derive(Debug)]
 pub struct Inputs {
     pub requests: mpsc::Receiver<PendingRequest>,
-    /// Reports that the pause file was created or removed.
+    /// Reports that this node's pause file was created or removed. The file pauses the whole trio.
     pub pause_file: mpsc::Receiver<PauseFile>,
-    /// Reports that the audit log was damaged and set aside.
+    /// Reports that this node's audit log was damaged, and has been set aside to be rebuilt.
     pub history_rebuilt: mpsc::Receiver<()>,
     pub audit_report: watch::Receiver<AuditReport>,
     /// Reports every change of the problems with authentication to Kafka.
     pub authentication_problems: mpsc::Receiver<AuthenticationProblems>,
     pub group_summaries: mpsc::Receiver<GroupSummary>,
-    /// The requests that the servers have refused. The newest sender is told when all of them
-    /// are recorded.
+    /// The requests that this node's servers have refused, for the audit log. Each batch comes with
+    /// a channel. The driver confirms on the newest channel when all batches are recorded, so that
+    /// a node that stops can wait for that.
     pub refusals: mpsc::Receiver<(Refusals, oneshot::Sender<()>)>,
-    /// The results of the planning jobs.
+    /// The results of the jobs in [`Outputs::planning_jobs`] and [`Outputs::preview_jobs`].
     pub planned: mpsc::Receiver<Event>,
 }
 
@@ -72,16 +78,19 @@ pub struct Inputs {
 pub struct Outputs {
     /// Committed audit records, in log order.
     pub history: mpsc::UnboundedSender<HistoryUpdate>,
-    /// Copies of the probe's observations, for the monitor.
+    /// The probe's observations, for the monitor. The monitor answers questions about the cluster,
+    /// and no failover depends on it.
     pub observations: mpsc::Sender<Observation>,
-    /// The requests that the monitor answers, for this node and for the others.
+    /// The operators' requests that the monitor answers, including those that other nodes have
+    /// forwarded to this one.
     pub monitor_requests: mpsc::Sender<PendingRequest>,
-    /// The last committed audit record of this node, and the last stored one of each node that it
-    /// hears.
+    /// Where each node's audit log ends. For this node, it is the last committed audit record. For
+    /// another node, it is the last stored one, according to a recent report.
     pub audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     /// All active alerts, or `None` while another node sends them to people.
     pub notifications: watch::Sender<Option<Vec<Notification>>>,
-    /// What the other nodes know about sent alerts.
+    /// What the other nodes know about the alerts that have been sent to people, for the task that
+    /// sends alerts.
     pub sent_alerts: mpsc::Sender<SentAlerts>,
     pub maintenance: watch::Sender<Maintenances>,
     pub mode: watch::Sender<Mode>,
@@ -112,9 +121,10 @@ impl Default for Outputs {
 #[derive(Debug)]
 pub enum HistoryUpdate {
     Record(Box<CommittedRecord>),
-    /// A snapshot replaced the state. Fetch the missing audit records up to here from another node.
+    /// A Raft snapshot has replaced the state, so this node has skipped audit records. Fetch them
+    /// from another node, up to this record.
     FetchUpTo(ChainHead),
-    /// All gaps that committed records have named so far.
+    /// All ranges of audit records that the trio has recorded as lost or expired so far.
     Gaps(Vec<AuditGap>),
 }
 
@@ -123,7 +133,8 @@ pub enum HistoryUpdate {
 pub struct Ports<P, A, L, V> {
     pub probe: P,
     pub actuator: Arc<A>,
-    /// Tells the actuator the Raft role of this node.
+    /// Tells the actuator this node's Raft role and term, so that it sends nothing to Kafka for a
+    /// term that has ended.
     pub roles: watch::Sender<NodeRole>,
     pub consensus: L,
     pub reviewer: Arc<V>,
@@ -138,8 +149,9 @@ pub enum StopReason {
     Faulted(String),
     #[error("the Raft log stopped; see the messages above for the reason")]
     ConsensusEnded,
-    /// Its plan or review would never end. A restarted node reads back from Kafka what became of a
-    /// plan.
+    /// A task of the driver has panicked, so the plan or review that waits for its result would
+    /// never end. The node stops instead. The next trio leader reads back from Kafka what became of
+    /// a running plan.
     #[error("{0}: start this node again, and report this as a bug")]
     TaskPanicked(String),
 }
@@ -152,23 +164,28 @@ pub struct Driver<P, A, L, V> {
     inputs: Inputs,
     outputs: Outputs,
     now: fn() -> Now,
+    /// The tasks that send a step to Kafka, read the result back, or ask for a review. Each ends
+    /// with an event for the controller.
     operations: JoinSet<Event>,
-    /// Decodes a large audit record, and returns it with the committed entry that completes it.
+    /// The task that decodes a large audit record outside the event loop. It returns the index and
+    /// the bytes of the record's last Raft entry, and the record if it could be decoded.
     decoding: JoinSet<(RaftIndex, Vec<u8>, Option<AuditRecord>)>,
-    /// Events of the Raft log that wait until the large record is applied.
+    /// The Raft events that arrived while `decoding` ran. They are handled after its audit record.
     delayed: Vec<ConsensusEvent>,
     router: Router<oneshot::Sender<OperatorResponse>>,
     local_timings: LocalTimings,
-    /// Answers of the monitor, with their tickets.
+    /// The tasks that wait for an answer of the monitor. Each returns it with the router's ticket,
+    /// which identifies who has asked.
     monitor_answers: JoinSet<(u64, Result<OperatorResponse, oneshot::error::RecvError>)>,
-    /// Is told when all refused requests are recorded.
+    /// Where to confirm that all refused requests are in the audit log. See [`Inputs::refusals`].
     refusals_recorded: Option<oneshot::Sender<()>>,
     /// Why the controller wants to end the process.
     stopped: Option<StopReason>,
 }
 
 impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Driver<P, A, L, V> {
-    /// Connects the parts, but starts nothing before [`Self::run`]. `now` reads the clocks.
+    /// Creates a driver, which does nothing until [`Self::run`] is called. `now` reads the
+    /// monotonic clock and the wall clock.
     pub fn new(
         controller: Controller,
         ports: Ports<P, A, L, V>,
@@ -200,11 +217,13 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
         self.local_timings = LocalTimings::starting_at((self.now)().at);
         tokio::pin!(stop);
         loop {
-            // The order matters after this loop was delayed. Events of the Raft log come before
-            // observations, so that the controller learns of a new term before it decides again.
-            // Ticks come late, because they turn silence into timeouts: a response that still waits
-            // in the queue must count first. A late tick also worsens this node's health score, and
-            // a node in poor health does not vote. So the requests of people come after the tick.
+            // If the loop was delayed, several branches are ready, and the first one wins.
+            //
+            // Raft events come before observations, so that the controller learns of a new term
+            // before it decides again. Observations come before the tick, because a tick turns a
+            // broker's silence into a timeout: a response that still waits in the queue must count
+            // first. Operators' requests come last, so that they cannot delay the tick. A late tick
+            // worsens this node's health score, and a node in poor health does not vote on brokers.
             tokio::select! {
                 biased;
                 () = &mut stop => return StopReason::Requested,
@@ -218,7 +237,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                     None => return StopReason::ConsensusEnded,
                 },
                 observation = self.ports.probe.next() => if let Some(observation) = observation {
-                    // Never wait for the monitor. The next readings replace those that it misses.
+                    // Drop the observation for the monitor if its queue is full, so that it cannot
+                    // delay a failover. Later readings replace those that it misses.
                     let _ = self.outputs.observations.try_send(observation.clone());
                     self.step(Event::Observed(observation));
                 },
@@ -268,11 +288,13 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
     }
 
     fn handle_consensus_event(&mut self, event: ConsensusEvent) -> Result<(), StopReason> {
-        // The log must stay in order, so its events wait while a large audit record is decoded. The
-        // reports of the other nodes do not wait, because they soon become too old to count as
-        // votes. A change of the role waits too, so the actuator may not know yet that this node no
-        // longer leads. A running step still ends at its time limit, which is shorter than an
-        // election (decision 2).
+        // While a large audit record is decoded, later Raft events wait, because the log must be
+        // applied in order. Messages from the other nodes do not wait: their reports on the brokers
+        // would soon be too old to count as votes.
+        //
+        // A change of the role waits too, so the actuator may not know yet that this node is no
+        // longer the trio leader. That is safe, because a step is not sent after its time limit,
+        // which ends before another node can be elected (decision 2).
         if !self.decoding.is_empty() && !matches!(event, ConsensusEvent::MessageReceived { .. }) {
             self.delayed.push(event);
             return Ok(());
@@ -313,7 +335,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                         self.ports.roles.send_replace(self.controller.role());
                         self.publish_audit_head(me, head);
                         self.publish_state();
-                        // The receiver lives as long as the process.
+                        // Sending cannot fail: the task that writes the audit log lives as long as
+                        // the process.
                         let _ = self.outputs.history.send(HistoryUpdate::FetchUpTo(head));
                         self.publish_gaps();
                     }
@@ -385,7 +408,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
         match routed {
             Routed::Event(event) => self.step(event),
             Routed::AskMonitor { ticket, request } => {
-                // These answers wait for new metadata of all partitions.
+                // The monitor answers questions about a restart only with metadata that was read
+                // after the question. Let the probe read all partitions for it.
                 if let RequestBody::RestartCheck(_) | RequestBody::RestartStatus = request.body {
                     self.ports
                         .probe
@@ -393,8 +417,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                 }
 
                 let (reply, answer) = oneshot::channel();
-                // If too many requests wait, dropping this one tells the operator that there is no
-                // answer.
+                // If the monitor's queue is full, the request is dropped with its reply channel.
+                // The operator then gets `OutcomeUnknown`.
                 let _ = self
                     .outputs
                     .monitor_requests
@@ -403,11 +427,11 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                     .spawn(async move { (ticket, answer.await) });
             }
             Routed::Send { to, message } => self.ports.consensus.send(to, message),
-            // The client may have disconnected.
+            // Sending fails only if the operator has disconnected, and needs no answer any more.
             Routed::Answer { client, answer } => drop(client.send(*answer)),
             Routed::Ping(broker) => self.ports.probe.request(ProbeRequest::Ping(broker)),
             Routed::SentAlerts(alerts) => {
-                // If the queue is full, the other node sends them again.
+                // If the queue is full, the message is dropped. The other node sends it again.
                 let _ = self.outputs.sent_alerts.try_send(alerts);
             }
         }
@@ -425,7 +449,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
         });
     }
 
-    /// Publishes what the other nodes have stored, beside what this node knows to be committed.
+    /// Publishes the last audit record that each other node has stored, and the last one that this
+    /// node knows to be committed.
     fn publish_stored_heads(&self) {
         let mut heads = self.controller.stored_heads((self.now)().at);
         heads.insert(self.controller.me(), self.controller.state().head);
@@ -436,14 +461,15 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
         if !self.controller.has_unrecorded_refusals()
             && let Some(recorded) = self.refusals_recorded.take()
         {
-            // The receiver is gone if it has newer refusals, or has given up.
+            // Sending fails if the task that counts refused requests has newer ones, or has stopped
+            // waiting. It then needs no confirmation.
             let _ = recorded.send(());
         }
     }
 
     fn publish_gaps(&self) {
         let gaps = self.controller.state().audit_gaps.clone();
-        // The receiver lives as long as the process.
+        // Sending cannot fail: the task that writes the audit log lives as long as the process.
         let _ = self.outputs.history.send(HistoryUpdate::Gaps(gaps));
     }
 
@@ -462,7 +488,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
         }
     }
 
-    /// Returns a span for the running plan. Only one runs at a time (invariant 9).
+    /// Returns a tracing span that names the running plan in log lines, or a disabled span if no
+    /// plan runs. Only one plan runs at a time (invariant 9).
     fn plan_span(&self) -> Span {
         let intents = &self.controller.state().intents;
         let Some((plan, intent)) = intents.iter().max_by_key(|(_, intent)| intent.record) else {
@@ -485,7 +512,8 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                 let head = record.head;
                 let names_gap = matches!(record.record.body, Body::AuditGap { .. });
                 self.publish_audit_head(me, head);
-                // The receiver lives as long as the process.
+                // Sending cannot fail: the task that writes the audit log lives as long as the
+                // process.
                 let _ = self.outputs.history.send(HistoryUpdate::Record(record));
                 if names_gap {
                     self.publish_gaps();
@@ -493,10 +521,11 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
             }
             Effect::Probe(request) => self.ports.probe.request(request),
             Effect::Send { to, message } => self.ports.consensus.send(to, message),
-            // Another node can become the trio leader while this task runs, and Kafka would carry
-            // out the requests of both. So the actuator checks `term` and `within` before each
-            // request (invariant 2). The driver never repeats a step: if Kafka does not respond,
-            // the controller reads the result back (decision 5).
+            // Another node can become the trio leader while the task below sends the step, and
+            // Kafka would carry out the requests of both nodes. So before each request, the
+            // actuator checks that `term` has not ended and `within` has not passed (invariant 2).
+            // The driver never repeats a step: if Kafka does not respond, the controller reads from
+            // the metadata what has happened (decision 5).
             Effect::Apply {
                 operation,
                 step,
@@ -589,7 +618,8 @@ fn log_role(role: NodeRole) {
     }
 }
 
-/// Publishes a value if it has changed.
+/// Sends `current` to a watch channel, unless the channel already holds an equal value. Receivers
+/// therefore wake only for a change.
 pub fn publish<T: Clone + PartialEq>(to: &watch::Sender<T>, current: &T) {
     to.send_if_modified(|known| {
         let has_changed = known != current;

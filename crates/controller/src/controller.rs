@@ -1,5 +1,11 @@
-//! The controller of one node, without I/O. The driver and the simulator call only
-//! [`Controller::step`].
+//! The controller of one Tanist node, which makes all decisions and does no I/O. The driver or the
+//! simulator passes each event to [`Controller::step`], and carries out the effects that it
+//! returns.
+//!
+//! After a crash, the driver (`src/driver.rs`) brings the closed and refused connections here.
+//! `step` passes them to the tracker (`crates/observe`), which finds the broker unreachable, and
+//! sends the result to the other nodes (`observations.rs`). On the trio leader, `step` then lets
+//! `trio_leader.rs` decide about a failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,32 +37,39 @@ use tanist_model::settings::node::NodeSettings;
 use tanist_observe::tracker::{BrokerTracker, TrackerUpdate};
 use tanist_text::render::alerts::alert_log_line;
 
-/// The whole controller of one node.
+/// The decision logic of one Tanist node: its observations, its copy of the replicated state and,
+/// while it is the trio leader, the running plan.
 #[derive(Debug)]
 pub struct Controller {
-    /// Its policy contains the settings that people have changed.
+    /// This node's identity and settings. `options.policy` is the policy that applies now:
+    /// `file_policy` with the settings that people have changed through Tanist.
     options: ControllerOptions,
-    /// The policy in this node's settings file.
+    /// The policy as it stands in this node's settings file. The policy consists of the settings
+    /// that can change a decision.
     file_policy: Policy,
     pub(super) policy_digest: Digest,
     observations: Observations,
     /// The replicated state. Only committed audit records change it.
     state: State,
     role: NodeRole,
-    /// What only the trio leader needs. It is lost when this node stops leading.
+    /// The state that only the trio leader has, such as the running plan. `None` on other nodes. It
+    /// is not replicated, and is lost when this node stops leading.
     trio_leader: Option<TrioLeader>,
-    /// Whether this node has led or followed a trio leader since it started. If not, all nodes may
-    /// have been down.
+    /// Whether this node has been the trio leader, or has followed one, since it started. If it
+    /// becomes the trio leader without that, all nodes may have been down. It then withdraws the
+    /// plans that wait for approval.
     has_known_a_trio_leader: bool,
-    /// The audit record that the next committed entry completes, if the driver has decoded it.
+    /// A large audit record that the driver has decoded in advance. The next committed Raft entry
+    /// is its last chunk. See [`Self::large_record`].
     decoded: Option<Box<AuditRecord>>,
-    /// When this node received the last audit record.
+    /// When this node last applied a committed audit record. Before the first one, it is the
+    /// highest timestamp, so the time since then is zero.
     last_record_seen_at: Timestamp,
-    /// When this node last stopped leading, or following a trio leader.
+    /// When this node last stopped being the trio leader, or stopped following one.
     trio_leader_lost_at: Timestamp,
     last_operation: OperationId,
     notifications: NotificationSender,
-    /// The effects of the current step.
+    /// The effects that the current call of [`Self::step`] has collected so far.
     effects: Vec<Effect>,
 }
 
@@ -88,24 +101,28 @@ impl Controller {
         controller
     }
 
-    /// Adds the part of the settings file that the trio records and compares beside the policy.
+    /// Sets the settings outside of the policy that must be equal on all nodes. The trio leader
+    /// records them in the audit log, and compares them between the nodes.
     pub fn with_settings(mut self, settings: NodeSettings) -> Self {
         self.observations.node_records.settings = Some(settings);
         self
     }
 
-    /// Names the build of this node. The trio records it, and chooses the record format by it.
+    /// Sets the version of Tanist that this node runs. The trio leader records it, and writes audit
+    /// records in a format that all nodes can read.
     pub fn with_version(mut self, version: NodeVersion) -> Self {
         self.observations.node_records.version = Some(version);
         self
     }
 
-    /// Returns whether this node has refused requests that no committed audit record contains yet.
+    /// Returns whether this node's servers have refused requests that no committed audit record
+    /// lists yet.
     pub fn has_unrecorded_refusals(&self) -> bool {
         self.observations.node_records.has_refusals()
     }
 
-    /// Applies the settings that people have changed.
+    /// Updates the policy: takes the one from the settings file, and applies the settings that
+    /// people have changed through Tanist.
     fn use_changed_settings(&mut self) {
         let policy = with_changed_settings(&self.file_policy, &self.state.settings);
         if policy != self.options.policy {
@@ -115,44 +132,49 @@ impl Controller {
         }
     }
 
-    /// Takes one event and returns what the driver has to do.
+    /// Handles one event, and returns the effects that the driver has to carry out.
+    ///
+    /// The phases run in this order: observe, report, execute, decide, record. Only the trio leader
+    /// runs the last three.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        // Observe: committed audit records change the replicated state, other events the
-        // observations or the trio leader.
+        // Observe: take in the event. A committed audit record changes the replicated state. Other
+        // events change this node's observations, or the state of the trio leader.
         let is_tick = matches!(event, Event::Tick);
         let change = self.observe(now, event);
 
-        // Report: the other nodes learn at once what this node sees, and otherwise every 250 ms.
+        // Report: send this node's view to the other nodes, at once if it has changed, and
+        // otherwise every 250 ms.
         if change == Changed::OwnView || (is_tick && self.observations.report_is_due(now.at)) {
             self.report(now);
         }
 
-        // Only the trio leader does the rest.
+        // Only the trio leader executes, decides and records.
         if change != Changed::Nothing
             && let (mut context, Some(leader)) = self.parts(now)
         {
-            // Execute: the running plan continues as far as the facts allow. Then waiting operators
-            // get their turn.
+            // Execute: continue the running plan until it has to wait, for example for a response
+            // from Kafka. Then carry out the operators' requests that wait.
             leader.execute(&mut context);
             leader.answer_operators(&mut context);
 
-            // Decide, but never while audit records are being committed. The state does not show
-            // them yet, so the trio leader could open an incident twice, or make a second plan for
-            // the same failure (invariant 9). Little time is lost, because the commit of the last
-            // record starts the next decision.
+            // Decide: look for failures and make plans, but never while audit records are being
+            // committed. The state does not show those records yet, so the trio leader could open
+            // an incident twice, or make a second plan for the same failure (invariant 9). Little
+            // time is lost, because the commit of the last record starts the next decision.
             if change >= Changed::Decision && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
                 leader.decide(&mut context, &snapshot);
             }
 
-            // Record: everything written above becomes one batch. A plan runs once its intent is
-            // committed.
+            // Record: propose the audit records from the phases above to Raft, as one batch. A plan
+            // runs only after its intent, the record that announces it, is committed.
             leader.records.propose(&mut context);
         }
 
         if is_tick {
-            // A trio leader sends only committed alerts. If it can commit nothing, people must hear
-            // of failures all the same.
+            // Update the alerts that this node sends to people. A trio leader sends only alerts
+            // that Raft has committed. If its commits are stuck, people must still hear of
+            // failures, so it handles alerts like a node without a trio leader.
             let role = match &self.trio_leader {
                 Some(leader) if leader.records.is_stuck(now.at) => {
                     NodeRole::Leaderless(leader.records.term)
@@ -166,7 +188,9 @@ impl Controller {
             self.notifications = notifications;
         }
 
-        // If nothing is urgent, there is time to decode an intent before its commit.
+        // The trio leader decodes a proposed intent while the other nodes store it, so that the
+        // plan can start sooner after the commit. Decoding can take tens of milliseconds, so it
+        // waits for a step that has no effects to delay.
         if self.effects.is_empty()
             && let Some(leader) = self.trio_leader.as_mut()
         {
@@ -176,8 +200,9 @@ impl Controller {
         std::mem::take(&mut self.effects)
     }
 
-    /// Takes the time at which [`Self::step`] has returned, because the controller reads no clock.
-    /// The simulator, whose steps take no time, need not call this.
+    /// Tells the controller when [`Self::step`] has returned, because it reads no clock itself. If
+    /// the step spent long on planning, the trio leader pauses its decisions, so that other events
+    /// get their turn. The simulator, whose steps take no time, need not call this.
     pub fn step_ended(&mut self, at: Timestamp) {
         if let Some(leader) = &mut self.trio_leader {
             leader.pause_after_planning(at);
@@ -189,7 +214,8 @@ impl Controller {
         &self.state
     }
 
-    /// Returns the last audit record that each node has stored. Silent nodes are left out.
+    /// Returns the last audit record that each node has stored on disk. Nodes without a recent
+    /// report are left out.
     pub fn stored_heads(&self, now: Timestamp) -> BTreeMap<NodeId, ChainHead> {
         self.observations.stored_heads(now)
     }
@@ -199,9 +225,12 @@ impl Controller {
         &mut self.state
     }
 
-    /// Returns a function that decodes a large audit record, if this committed entry completes one.
+    /// Returns a function that decodes a large audit record, if this committed Raft entry is the
+    /// last chunk of one. Returns `None` if the trio leader has already decoded its proposed
+    /// intent.
     ///
-    /// The driver runs it on another thread, and passes [`Event::Decoded`] before the entry.
+    /// Decoding would block the event loop. So the driver runs the function on another thread, and
+    /// passes the result as [`Event::Decoded`] before it passes the entry.
     pub fn large_record(
         &self,
         entry: &[u8],
@@ -217,19 +246,23 @@ impl Controller {
         }
     }
 
-    /// Replaces the replicated state by another node's snapshot. Returns what the driver has to do.
+    /// Replaces the replicated state with a Raft snapshot from another node. Returns the effects
+    /// that the driver has to carry out.
     ///
-    /// A node that needs a snapshot does not lead any more, so waiting operators are told that the
-    /// outcome is unknown.
+    /// A node that needs a snapshot is no longer the trio leader. Operators who still wait for it
+    /// are told that the outcome of their requests is unknown.
     pub fn install_state(&mut self, state: State) -> Vec<Effect> {
         self.stop_leading();
         if let NodeRole::Leader(term) = self.role {
             self.role = NodeRole::Leaderless(term);
         }
 
-        // The skipped audit records may have ended a request and opened an equal one.
+        // Forget Kafka's late responses to fast failovers. The audit records that the snapshot
+        // skips may have ended such a request and opened an equal one, which an old response must
+        // not end.
         self.observations.node_records.drop_all_responses();
-        // They may also contain reviews.
+        // Forget which plans lack a review, because the skipped audit records may contain the
+        // reviews.
         self.observations.unreviewed.plans.clear();
 
         self.state = state;
@@ -242,7 +275,8 @@ impl Controller {
         self.options.me
     }
 
-    /// Returns what Tanist may do now.
+    /// Returns the mode that applies now: whether Tanist only observes, asks for approval, or acts
+    /// by itself.
     pub fn mode(&self) -> Mode {
         self.options.policy.mode
     }
@@ -257,14 +291,16 @@ impl Controller {
         &self.observations.tracker
     }
 
-    /// Returns how much waits at this node. Nothing does if it is not the trio leader.
+    /// Returns how many audit records, operators and reviews the trio leader holds in memory. All
+    /// counts are zero on other nodes.
     pub fn backlog(&self) -> Backlog {
         self.trio_leader
             .as_ref()
             .map_or_else(Backlog::default, TrioLeader::backlog)
     }
 
-    /// Returns what a phase may use, and the trio leader's part if this node leads.
+    /// Splits the controller into the context that all phases of a step use, and the state of the
+    /// trio leader. The latter is `None` on other nodes.
     fn parts(&mut self, now: Now) -> (StepContext<'_>, Option<&mut TrioLeader>) {
         let leader = self.trio_leader.as_mut();
         let log_time = match &leader {
@@ -287,7 +323,8 @@ impl Controller {
         (context, leader)
     }
 
-    /// Passes an event to the trio leader. On other nodes, it changes nothing.
+    /// Calls `observe` with the trio leader's state, if this node is the trio leader. On other
+    /// nodes, does nothing and returns `Changed::Nothing`.
     fn lead(
         &mut self,
         now: Now,
@@ -299,6 +336,8 @@ impl Controller {
         }
     }
 
+    /// Takes in one event. Returns what it has changed, which selects the phases that
+    /// [`Self::step`] runs next.
     fn observe(&mut self, now: Now, event: Event) -> Changed {
         match event {
             Event::Tick => self.tick(now),
@@ -417,7 +456,8 @@ impl Controller {
             Fact::Quorum(_) | Fact::Sample(_) => Changed::RunningPlan,
             Fact::LeaderEpochEnds(reading) => leader.receive_epoch_ends(reading),
             Fact::LateResponse(_) => Changed::Decision,
-            // The other nodes' votes may have waited for this metadata.
+            // The trio leader has asked for this metadata because a decision lacks it, for example
+            // to tell a crash from a controlled shutdown.
             Fact::ClusterMetadata(_) if leader.awaits_metadata() => Changed::Decision,
             _ => Changed::Nothing,
         });
@@ -425,10 +465,12 @@ impl Controller {
         change.max(leader_change)
     }
 
-    /// Sends the probes that this node's tracker requests.
+    /// Requests the extra probes that the tracker asks for. Returns whether the other nodes need a
+    /// new report at once.
     fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Changed {
-        // Only the trio leader needs log end offsets. The brokers are busy with the failover, so
-        // the other nodes do not ask.
+        // The tracker asks for log end offsets to see whether clients still write to an unreachable
+        // broker. Only the trio leader needs them. The other nodes skip these probes, because the
+        // remaining brokers are busy with the failover.
         let leads = self.trio_leader.is_some();
         for probe in update.probes {
             if leads || !matches!(probe, ProbeRequest::Offsets { .. }) {
@@ -443,8 +485,8 @@ impl Controller {
         }
     }
 
-    /// Sends this node's view to both other nodes, so that each of them can lead or answer
-    /// `status`.
+    /// Sends this node's view of the brokers to both other nodes, and not only to the trio leader.
+    /// Each of them can then take over as the trio leader, or answer `tanist status`.
     fn report(&mut self, now: Now) {
         let report = self
             .observations
@@ -459,6 +501,8 @@ impl Controller {
         }
     }
 
+    /// Applies a committed Raft entry to the replicated state. The entry is an audit record, or one
+    /// chunk of a large one.
     fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Changed {
         let records = self.trio_leader.as_mut().map(|leader| &mut leader.records);
         let decoded = self.decoded.take().map(|record| *record);
@@ -468,16 +512,18 @@ impl Controller {
 
         match applied {
             Ok(Some((committed, impossible))) => {
-                // All nodes apply the audit record in the same way. If they stopped, they would
-                // stop at it after each restart too, and no broker would get a failover.
+                // The audit record asks for an impossible transition of a broker's status, which is
+                // a bug. Report it, but keep running. All nodes apply the record in the same way,
+                // so all would stop at it, also after each restart, and no broker would get a
+                // failover.
                 if let Some(impossible) = impossible {
                     self.effects.push(Effect::ReportBug(impossible.to_string()));
                 }
                 self.record_committed(now, committed)
             }
             Ok(None) => Changed::Nothing,
-            // A repeated chunk, or the rest of an audit record whose trio leader was replaced. No
-            // node gets a record from it.
+            // The entry repeats a chunk of a large audit record, or continues a record whose trio
+            // leader was replaced. Skipping it is safe, because every node skips it.
             Err(
                 error @ UnappliedEntry::UnexpectedChunk(
                     _,
@@ -489,9 +535,9 @@ impl Controller {
                 )));
                 Changed::Nothing
             }
-            // Nodes of another release may apply this audit record. If this node skipped it, its
-            // state would differ from theirs, and as the trio leader it could decide differently
-            // (invariant 1). So it stops.
+            // This node cannot apply the entry, but nodes of another release may. If this node
+            // skipped it, its state would differ from theirs, and as the trio leader it could
+            // decide differently (invariant 1). So the node stops.
             Err(error) => {
                 self.effects.push(Effect::Stop(error.to_string()));
                 Changed::Nothing
@@ -499,7 +545,8 @@ impl Controller {
         }
     }
 
-    /// Stores an audit record that was just applied to the state, and passes it to the trio leader.
+    /// Handles an audit record that was just applied to the state: updates this node's
+    /// observations, asks the driver to store the record, and passes it to the trio leader.
     fn record_committed(&mut self, now: Now, committed: CommittedRecord) -> Changed {
         let head = committed.head;
         let record = committed.record.clone();
@@ -530,10 +577,11 @@ impl Controller {
         })
     }
 
-    /// Logs an alert on every node, because the node that wrote it may be down.
+    /// Writes a log line if the audit record raises or ends an alert. Every node does so, because
+    /// the trio leader that wrote the record may be down.
     ///
-    /// Before a node knows the trio leader, it only replays audit records from its own disk, which
-    /// it has logged before.
+    /// A node that knows no trio leader logs nothing. After a start, it only replays audit records
+    /// from its own disk, and has logged their alerts before.
     fn log_alert(&mut self, record: &AuditRecord) {
         if matches!(self.role, NodeRole::Leaderless(_)) {
             return;
@@ -578,13 +626,13 @@ impl Controller {
         Changed::RunningPlan
     }
 
-    /// Drops the trio leader's part, and tells waiting operators that their audit records may or
-    /// may not be committed.
+    /// Drops the state of the trio leader, if this node has it. Tells waiting operators that their
+    /// requests may or may not be committed.
     ///
-    /// A running plan is dropped too, even between two steps, because its intent allows requests
-    /// only in its own Raft term (invariant 2). Kafka may then have carried out only a part of the
-    /// plan. The intent stays in the replicated state, so the next trio leader reads back what was
-    /// done and decides again (invariant 10).
+    /// A running plan is dropped too, even between two steps, because its intent allows requests to
+    /// Kafka only in its own Raft term (invariant 2). Kafka may then have carried out only a part
+    /// of the plan. The intent stays in the replicated state, so the next trio leader reads back
+    /// what was done and decides again (invariant 10).
     fn stop_leading(&mut self) {
         let Some(leader) = self.trio_leader.take() else {
             return;
@@ -597,7 +645,9 @@ impl Controller {
         }
     }
 
-    /// Answers questions on every node, and leaves commands to the trio leader.
+    /// Handles an operator's request. Any node answers a question such as `tanist status`. A
+    /// command is queued if this node is the trio leader. Other nodes answer it with the ID of the
+    /// trio leader, or say that there is no majority.
     fn receive_request(
         &mut self,
         now: Now,
@@ -609,7 +659,8 @@ impl Controller {
         let own_alerts = self.notifications.sent_without_trio_leader();
         let (mut context, leader) = self.parts(now);
         if leader.is_none() {
-            // Without audit records, the time of the log stands still on a node that does not lead.
+            // On a node that is not the trio leader, `log_time` is the time of the last audit
+            // record. Add the time since that record arrived, so that the answer is as of now.
             context.log_time = context.log_time.plus(since_record);
         }
 
@@ -649,7 +700,8 @@ impl Controller {
                     return leader.receive_request(sender, request, None);
                 }
                 (AnsweredBy::TrioLeadersController, None) => not_leading(&context, role),
-                // These requests only arrive here if the part that answers them is not ready.
+                // The audit log and the monitor answer all other requests. Such a request reaches
+                // the controller only while the part that should answer it is not ready.
                 (AnsweredBy::AuditLog, _) => {
                     OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
                 }
@@ -661,7 +713,9 @@ impl Controller {
         Changed::Nothing
     }
 
-    /// Answers questions with their plan, and leaves commands to the trio leader.
+    /// Handles the result of a planning job, which another thread has run for `request`. A preview,
+    /// advice or a dry run is answered at once. A change that should be carried out is queued with
+    /// its plan, if this node is the trio leader.
     fn receive_plan(
         &mut self,
         now: Now,
@@ -689,7 +743,8 @@ impl Controller {
     }
 }
 
-/// Tells an operator which node leads, or which nodes are left if there is no majority.
+/// Returns the answer to a command that only the trio leader can carry out. It names the trio
+/// leader or, if this node follows none, the nodes that are still reachable.
 fn not_leading(context: &StepContext<'_>, role: NodeRole) -> OperatorResponse {
     match role {
         NodeRole::Follower { leader, .. } => OperatorResponse::NotLeader { leader },

@@ -1,5 +1,9 @@
-//! What this node knows without the log: its own view of the brokers, the other nodes' reports and
-//! the pause files.
+//! What this node knows apart from the replicated state: its own view of the brokers, the other
+//! nodes' reports, and the pause files.
+//!
+//! After a crash, the tracker (`crates/observe`) finds the broker unreachable. This file puts that
+//! vote into the report for the other two nodes, and keeps their reports. The trio leader
+//! (`trio_leader.rs`) then decides on a snapshot of all reports and the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,23 +26,27 @@ use tanist_observe::fresh_log_end_offsets::FreshLogEndOffsets;
 use tanist_observe::tracker::BrokerTracker;
 use tanist_text::render::probe_error_line;
 
-/// How long `status` shows a report. For decisions, the policy sets a shorter limit.
+/// How long a node's last report is kept, so that `tanist status` can show it. As a vote, it counts
+/// only for the shorter `report_age_max` of the policy.
 const REPORT_KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// After how long without metadata a node logs a warning. Restarts of a broker or of this node take
-/// less.
+/// A node logs a warning after it has failed to read Kafka's metadata for this long. A restart of a
+/// broker or of this node takes less time.
 const MISSING_METADATA_AFTER: Duration = Duration::from_secs(5);
 
-/// After this time without a report, the audit log of a node is unknown. That is eight reports.
+/// If a node's last report is this old, the condition of its audit log counts as unknown. The node
+/// has then missed eight reports.
 const AUDIT_REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// How long a refused change counts. An operator may have granted the permission since.
+/// After Kafka has denied a change for lack of a permission, this node reports for this long that
+/// it cannot change Kafka. The time is limited, because an operator may grant the permission.
 const DENIED_FOR: Duration = Duration::from_mins(10);
 
-/// A faulted node still reports while it stops. A later report shows that it was repaired.
+/// A node that announces a fault in its Raft log may send reports for this long while it stops. A
+/// later report shows that the node was repaired.
 const FAULTED_NODE_STOPS_WITHIN: Duration = Duration::from_secs(5);
 
-/// Limits how much of another node's text an alert shows.
+/// How many characters of another node's reason for stopping are kept for the alert.
 const FAULT_CHARS_MAX: usize = 500;
 
 /// Everything that this node has observed or received in reports.
@@ -48,37 +56,43 @@ pub(super) struct Observations {
     voters: BTreeSet<NodeId>,
     /// This node's own view of the brokers.
     pub(super) tracker: BrokerTracker,
-    /// Empty unless this node leads.
+    /// The followers' log end offsets that the trio leader reads as soon as a broker seems to fail,
+    /// to choose the new leaders. Empty on other nodes.
     pub(super) fresh_log_end_offsets: FreshLogEndOffsets,
-    /// The newest report of each node and when it arrived.
+    /// The newest report of each node, including this one, and when it arrived.
     pub(super) reports: BTreeMap<NodeId, (Timestamp, PeerReport)>,
     pub(super) pause_file: PauseFile,
     /// The data directory of each Raft voter.
     pub(super) member_stores: BTreeMap<NodeId, String>,
-    /// Whether only one node of the trio votes in Raft. This pauses Tanist.
+    /// Whether Raft has only one voter, although the settings name a trio. A new or recovered trio
+    /// begins like that. Tanist is paused meanwhile.
     ///
-    /// Such a node commits by itself, while the other two may be a trio of their own that it cannot
-    /// reach. Any other trio needs two of the three nodes for an intent, so only one can act.
+    /// A single voter commits by itself, while the other two nodes may have formed a trio of their
+    /// own that it cannot reach. Both could then change Kafka. With more voters, each commit needs
+    /// two of the three nodes, so only one trio can act.
     pub(super) votes_alone: bool,
-    /// When each node last responded as a member of another trio. Only alerts depend on this.
+    /// The nodes that run with the data of another trio, and when a connection last showed that.
+    /// Only alerts depend on this.
     pub(super) in_other_trio: BTreeMap<NodeId, Timestamp>,
-    /// When a second node with this name was last refused. Only alerts depend on this.
+    /// The node IDs that two processes use, and when this node last refused the second process.
+    /// Only alerts depend on this.
     pub(super) duplicates: BTreeMap<NodeId, Timestamp>,
     /// When and why other nodes have stopped with a faulty Raft log.
     pub(super) faults: BTreeMap<NodeId, (Timestamp, String)>,
     /// Whether this node's audit log was damaged, and no audit record says so yet.
     pub(super) history_rebuilt: bool,
-    /// Whether this node led the trio and could commit audit records at its last tick.
+    /// Whether this node was the trio leader at its last tick, and its commits were not stuck.
     pub(super) leads: bool,
-    /// How old the last audit record was when it arrived. After a restart, that can be hours.
-    /// `None` before the first one.
+    /// How old the last committed audit record was when this node applied it, by the wall clock.
+    /// After a restart, that can be hours. `None` before the first record.
     pub(super) last_record_delay: Option<Duration>,
     pub(super) audit: Box<AuditReport>,
     pub(super) authentication_problems: AuthenticationProblems,
     pub(super) groups: GroupSummary,
     pub(super) node_records: NodeRecords,
     pub(super) unreviewed: UnreviewedPlans,
-    /// When Kafka last refused a change because of a missing permission.
+    /// When Kafka last refused a change from this node because of a missing permission. `None` if a
+    /// step has succeeded since.
     denied_at: Option<Timestamp>,
     report_due_at: Timestamp,
     missing_metadata_logged: bool,
@@ -120,8 +134,8 @@ impl Observations {
         now >= self.report_due_at
     }
 
-    /// Returns this node's report for the other nodes, and drops the reports of nodes that are
-    /// silent.
+    /// Builds this node's report for the other nodes, and sets when the next one is due. Also drops
+    /// the reports that are older than [`REPORT_KEPT_FOR`].
     pub(super) fn next_report(
         &mut self,
         now: Timestamp,
@@ -137,6 +151,8 @@ impl Observations {
         report
     }
 
+    /// Refreshes this node's entry in `reports` without sending it, so that a snapshot contains the
+    /// node's current view.
     pub(super) fn update_own_report(&mut self, now: Timestamp, head: ChainHead, policy: Digest) {
         self.reports
             .insert(self.me, (now, self.own_report(now, head, policy)));
@@ -158,10 +174,12 @@ impl Observations {
         }
     }
 
-    /// Returns whether any node has got Kafka's response to this request.
+    /// Returns whether any node has got Kafka's late response to the request of a fast failover.
+    /// Only the node that sent the request gets the response, and it may no longer be the trio
+    /// leader.
     ///
-    /// Only reports with this node's last audit record, `head`, count. A node that lacks records
-    /// may mean an equal request of an earlier failover.
+    /// Another node's report counts only if that node has the same last audit record as this one,
+    /// `head`. A node that lacks audit records may mean an equal request of an earlier failover.
     pub(super) fn has_response(&self, request: &OpenRequest, head: ChainHead) -> bool {
         if self.node_records.late_responses().contains(request) {
             return true;
@@ -179,7 +197,8 @@ impl Observations {
         (now.since(*at) < AUDIT_REPORT_AGE_MAX).then_some(&*report.audit)
     }
 
-    /// Returns the last stored audit record of each node that reports one.
+    /// Returns the last audit record that each node has stored on disk. Nodes without a recent
+    /// report, or whose audit log is not open yet, are left out.
     pub(super) fn stored_heads(&self, now: Timestamp) -> BTreeMap<NodeId, ChainHead> {
         self.voters
             .iter()
@@ -187,11 +206,12 @@ impl Observations {
             .collect()
     }
 
-    /// Returns the audit records that every node proposes as a gap, unless `recorded` has them
-    /// already.
+    /// Returns the range of audit records that every node reports as lost, or every node as
+    /// expired. The trio leader records it as a gap in the audit log. `None` if the nodes do not
+    /// agree, or if the gaps in `recorded` make the range outdated.
     ///
-    /// A majority is not enough: a silent node may have the only copy. And a wrong clock or setting
-    /// on one node must not delete records.
+    /// A majority is not enough: a silent node may be the only one that still has the records. And
+    /// a wrong clock or retention setting on one node must not delete records.
     pub(super) fn agreed_gap(&self, now: Timestamp, recorded: &[AuditGap]) -> Option<AuditGap> {
         let mut gap = self.audit.proposed_gap?;
         for node in &self.voters {
@@ -204,7 +224,8 @@ impl Observations {
             }
         }
 
-        // The nodes repeat their proposals until they have applied the audit record.
+        // A node keeps proposing a gap until it has applied the audit record that names the gap. Do
+        // not record such a proposal again.
         let is_outdated = recorded.iter().any(|old| {
             old.covers(&gap)
                 || (gap.overlaps(old) && !gap.covers(old))
@@ -213,8 +234,10 @@ impl Observations {
         (!is_outdated).then_some(gap)
     }
 
-    /// Learns from a step whether Kafka accepts this node's changes. The other nodes must know it
-    /// at once. Otherwise, they may give the leadership back to this node.
+    /// Learns from the result of a plan's step whether Kafka denies this node's changes for lack of
+    /// a permission. If that has changed, returns `Changed::OwnView`, so that the other nodes get a
+    /// report at once. They could otherwise make this node the trio leader again, although it
+    /// cannot act.
     pub(super) fn note_step(&mut self, now: Timestamp, status: &StepStatus) -> Changed {
         let before = self.changes_denied(now);
         match status {
@@ -240,20 +263,22 @@ impl Observations {
         }
     }
 
-    /// Remembers why another node stops, until that node is back.
+    /// Remembers the fault in its Raft log with which another node stops. `receive_report` forgets
+    /// it when that node is back.
     pub(super) fn receive_fault(&mut self, now: Timestamp, from: NodeId, reason: &str) {
         let printable = reason.chars().filter(|c| !c.is_control());
         let reason = printable.take(FAULT_CHARS_MAX).collect();
         self.faults.insert(from, (now, reason));
     }
 
-    /// Stores another node's report.
+    /// Stores another node's report. Returns `Changed::Decision` if it differs from the last one in
+    /// a way that can change a decision.
     ///
     /// Reports do not go through Raft (decision 1), and their age counts from their arrival,
     /// because the nodes do not compare clocks (invariant 12). A report that was delayed therefore
-    /// looks newer than it is, and may accuse a broker that responds again. One such report cannot
-    /// start a failover, which needs the votes of two nodes. If a node falls silent, its last
-    /// report stops counting as a vote after `report_age_max`.
+    /// looks newer than it is, and may call a broker unreachable that responds again. One such
+    /// report cannot start a failover, which needs the votes of two nodes. If a node falls silent,
+    /// its last report stops counting as a vote after `report_age_max`.
     pub(super) fn receive_report(
         &mut self,
         now: Timestamp,
@@ -278,18 +303,20 @@ impl Observations {
         }
     }
 
-    /// Returns whether a pause applies that `tanist resume` cannot end.
+    /// Returns whether Tanist is paused by a node's pause file, or because Raft has only one voter.
+    /// `tanist resume` cannot end these pauses.
     pub(super) fn is_paused_by_nodes(&self, state: &State) -> bool {
         self.votes_alone || self.paused_by_file(state).is_some()
     }
 
-    /// Returns a node whose pause file pauses the trio, this node first.
+    /// Returns a node whose pause file pauses the trio, with the state of that file. If there are
+    /// several, this node comes first.
     ///
-    /// If a node is silent, its last recorded pause file counts, so a pause does not end because a
-    /// node fails. An operator may have removed that file since, and Tanist then stays paused for
-    /// too long. That is the smaller harm: Kafka still fails over by itself, while a pause that
-    /// ends by mistake lets Tanist change a cluster on which people are working. For the same
-    /// reason, an unreadable file counts as a pause (invariant 6).
+    /// If a node is silent, the last recorded state of its pause file counts, so a pause does not
+    /// end because a node fails. An operator may have removed that file since, and Tanist then
+    /// stays paused for too long. That is the smaller harm: Kafka still fails over by itself, while
+    /// a pause that ends by mistake lets Tanist change a cluster on which people are working. For
+    /// the same reason, an unreadable file counts as a pause (invariant 6).
     pub(super) fn paused_by_file(&self, state: &State) -> Option<(NodeId, PauseFile)> {
         let others = self.voters.iter().filter(|node| **node != self.me);
         std::iter::once(&self.me)
@@ -303,7 +330,8 @@ impl Observations {
             .find(|(_, file)| file.pauses())
     }
 
-    /// Returns the pause files that differ from the recorded ones.
+    /// Returns the nodes whose pause file is in another state than the replicated state says, each
+    /// with the new state. The trio leader records these changes.
     pub(super) fn changed_pause_files(&self, state: &State) -> Vec<(NodeId, PauseFile)> {
         self.voters
             .iter()
@@ -321,8 +349,9 @@ impl Observations {
         self.reports.get(&node).map(|(_, report)| report.pause_file)
     }
 
-    /// Returns a log line if this node has had no metadata for `MISSING_METADATA_AFTER`, or has it
-    /// again.
+    /// Returns a log line when this node has failed to read Kafka's metadata for
+    /// `MISSING_METADATA_AFTER`, and another when it succeeds again. Each is returned only once per
+    /// outage.
     pub(super) fn metadata_log_line(&mut self, now: Timestamp) -> Option<String> {
         let readings = self.tracker.readings();
         let metadata = readings.metadata.as_ref();

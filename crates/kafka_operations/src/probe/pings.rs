@@ -1,7 +1,12 @@
-//! Pings one broker over its own connection and reports the results.
+//! Pings each broker with `ApiVersions`, and reports responses, timeouts, and closed or refused
+//! connections.
 //!
-//! This connection carries no other requests, because Kafka serves one request per connection at a
-//! time. A slow response to another request could otherwise look like an outage.
+//! The path of a crash begins here: the killed broker's connection closes, and new ones are
+//! refused. The event loop (`src/driver.rs`) passes these observations to the controller, whose
+//! tracker (`crates/observe`) judges whether the broker is unreachable.
+//!
+//! The connection for pings carries no other requests, because Kafka serves one request per
+//! connection at a time. A slow response to another request could otherwise look like an outage.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,20 +23,23 @@ use tanist_model::failover::observation::{
     ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind,
 };
 
-/// Into how many groups the checks for new connections are spread. Many at once would keep this
-/// node busy.
+/// The checks whether brokers accept new connections start at this many different times, chosen by
+/// broker ID. Connecting to all brokers at once would keep this node busy.
 const NEW_CONNECTION_GROUPS: u32 = 8;
 
 /// An open connection, and the first response on it.
 type Greeted<N> = (<N as Network>::Connection, Pong);
 
+/// Keeps a connection to one broker open, and pings the broker over it.
 struct Pinger<'a, N: Network> {
     client: &'a Client<N>,
     broker: BrokerId,
-    /// Asks for a ping at once.
+    /// Wakes this pinger before its interval has passed. The controller asks for such an extra ping
+    /// if the broker is late, or if the nodes disagree about it.
     ping_wanted: Arc<Wakeup>,
 }
 
+/// What to do with the connection after a ping.
 enum AfterPing<C> {
     Keep(Pong),
     /// The broker has closed the connection or does not respond.
@@ -41,7 +49,8 @@ enum AfterPing<C> {
 }
 
 impl<N: Network> Client<N> {
-    /// Pings a broker regularly.
+    /// Pings a broker regularly, and reconnects whenever the connection is lost. Runs until the
+    /// broker leaves the cluster.
     pub(super) async fn watch_pings(self: Arc<Self>, broker: BrokerId) {
         let Some(ping_wanted) = self.known.ping_wanted(broker) else {
             return;
@@ -60,8 +69,9 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Checks regularly whether a broker accepts new connections. Open ones can work long after
-    /// clients can no longer connect, for example when the broker's certificate has expired.
+    /// Checks regularly whether a broker accepts new connections. Pings do not show that: an open
+    /// connection can work long after clients can no longer connect, for example when the broker's
+    /// certificate has expired.
     pub(super) async fn watch_new_connections(self: Arc<Self>, broker: BrokerId) {
         let group = 1 + broker.0.unsigned_abs() % NEW_CONNECTION_GROUPS;
         self.network
@@ -71,9 +81,11 @@ impl<N: Network> Client<N> {
         let mut last_error = None;
         loop {
             self.wait_for_takeover().await;
-            // If pings get no response, their task tries new connections all the time.
+            // Skip a broker that does not respond to pings. `watch_pings` already keeps trying to
+            // connect to it.
             if self.known.responds(broker) {
-                // Clients wait for a slow broker, too.
+                // Use the long timeout of a ping, and not `connect_timeout`. Clients wait for a
+                // slow broker too, so a slow connection is no failure.
                 let opened = self.network.connect(
                     Peer::Broker(broker),
                     Purpose::NewConnection,
@@ -100,8 +112,8 @@ impl<N: Network> Pinger<'_, N> {
     /// Tries to connect until the broker has accepted a connection and responded on it.
     ///
     /// The first attempts follow each other quickly, because a killed broker counts as unreachable
-    /// only after two refusals. After these, or after [`QUICK_CONNECTS_MAX`] attempts, the ping
-    /// interval applies. So a broker that is down for long gets no flood of connections.
+    /// only after two refusals. After two refusals, or after [`QUICK_CONNECTS_MAX`] attempts, there
+    /// is one attempt per ping interval. So a broker that stays down gets no flood of connections.
     async fn connect(&self) -> Greeted<N> {
         let intervals = self.client.intervals;
         let mut attempts = 0_u32;
@@ -128,8 +140,9 @@ impl<N: Network> Pinger<'_, N> {
                 closed = 0;
             }
 
-            // A process that is being killed accepts a connection and closes it once or twice, and
-            // so can a proxy that reloads. So only several such closes in a row are reported.
+            // A broker that is being killed accepts a connection and closes it once or twice, and
+            // so can a proxy that reloads. So such an early close is reported only after several in
+            // a row. Every other error is reported at once.
             if closed == 0 || closed >= EARLY_CLOSES_MIN {
                 self.report_failed(error, began).await;
             }
@@ -144,10 +157,12 @@ impl<N: Network> Pinger<'_, N> {
         }
     }
 
-    /// Waits until this interval has passed, or a ping is wanted at once.
+    /// Waits until `interval` has passed since `began`, or until the controller asks for an extra
+    /// ping.
     async fn wait_for_next_ping(&self, began: Timestamp, interval: Duration) {
-        // The last attempt was the answer to all earlier wishes. Otherwise, a connection that is
-        // refused for some milliseconds would be refused twice, which counts as a failure.
+        // Drop the requests for an extra ping that have arrived so far: the last attempt has served
+        // them. Otherwise the next attempt would follow at once. A broker that refuses connections
+        // for only a few milliseconds would then refuse two, and count as unreachable.
         self.ping_wanted.forget();
         select(
             pin!(self.client.wait_for_next(began, interval)),
@@ -173,14 +188,14 @@ impl<N: Network> Pinger<'_, N> {
         opened.await.map_err(|error| error.cause)
     }
 
-    /// Waits, then opens a connection. Also returns when it began to open it.
+    /// Opens a connection after `delay`. Returns when the attempt began, and its result.
     async fn open_after(&self, delay: Duration) -> (Timestamp, Result<Greeted<N>, Cause>) {
         self.client.network.sleep(delay).await;
         (self.client.network.now(), self.open().await)
     }
 
-    /// Pings the broker until the connection closes. Returns its replacement, if there already is
-    /// one.
+    /// Pings the broker until the connection closes or stops working. Returns a second connection
+    /// if the broker has responded on that one instead, or `None` if the caller must reconnect.
     async fn ping_until_closed(&self, (connection, greeting): Greeted<N>) -> Option<Greeted<N>> {
         let interval = self.client.intervals.ping;
         let mut last = greeting;
@@ -190,7 +205,8 @@ impl<N: Network> Pinger<'_, N> {
                 if let Some(muted_for) = self.muted_for(last) {
                     self.client.network.sleep(muted_for).await;
                 }
-                // If the response was late, the next ping is due at once.
+                // The interval counts from when the last ping was sent. After a slow response, the
+                // next ping is therefore due at once.
                 self.wait_for_next_ping(last.sent_at, interval).await;
             });
             if let Either::Left((error, _)) = select(closed.as_mut(), next).await {
@@ -206,12 +222,12 @@ impl<N: Network> Pinger<'_, N> {
         }
     }
 
-    /// Sends one ping. While the response is late, also tries second connections.
+    /// Sends one ping. While its response is late, also tries to open a second connection.
     ///
     /// One connection can hang while the broker is healthy, for example if a firewall has forgotten
-    /// it. Waiting only for this ping would then make the node vote against a healthy broker. A
-    /// response on a second connection ends the silence. A frozen broker responds on neither, so
-    /// its timeout still runs out.
+    /// it. If this node waited only for the ping, it would report a healthy broker as unreachable.
+    /// A response on a second connection shows that the broker is alive, and that connection
+    /// replaces the first. A frozen broker responds on neither, so it still times out.
     async fn ping(&self, connection: &N::Connection) -> AfterPing<Greeted<N>> {
         let intervals = self.client.intervals;
         let sent_at = self.client.network.now();
@@ -291,11 +307,15 @@ impl<N: Network> Pinger<'_, N> {
         self.report_ping(pong.sent_at, outcome).await;
     }
 
-    /// Returns how long the next ping waits, because a quota keeps the broker from reading it.
+    /// Returns the throttle time of a response, but at most the ping timeout. `None` if no quota
+    /// was exceeded. The broker reads nothing from a throttled connection, so the next ping waits.
     fn muted_for(&self, pong: Pong) -> Option<Duration> {
         Some(pong.throttled_for?.min(self.client.intervals.ping_timeout))
     }
 
+    /// Tells the other probes that the broker does not respond, so that they prefer other brokers.
+    /// If it responded until now, routine probes also pause, because the other brokers may be busy
+    /// taking over its partitions.
     fn note_silence(&self) {
         let now = self.client.network.now();
         self.client
@@ -306,8 +326,8 @@ impl<N: Network> Pinger<'_, N> {
     async fn report_closed(&self, error: Cause) {
         self.note_silence();
         match error {
-            // This node closed the connection itself, for example because it could not authenticate
-            // again.
+            // This node closed the connection itself, because it could not reauthenticate. That is
+            // no sign that the broker has failed.
             Cause::Other(error) => self.report_unavailable(error).await,
             _ => self.report_event(ConnectionEvent::Closed).await,
         }
@@ -315,10 +335,11 @@ impl<N: Network> Pinger<'_, N> {
 
     /// Reports what a failed connection attempt or ping says about the broker.
     ///
-    /// Only refusals and timeouts count against the broker. Any other error, such as a failed
-    /// authentication, may be a problem of Tanist that all three nodes share. Counting it could
-    /// start a failover of a healthy broker, so it makes the broker unknown instead (invariant 5).
-    /// The tracker decides what a missing route or an early close means.
+    /// Refusals and timeouts count against the broker. Other errors, such as a failed
+    /// authentication, may be a problem of Tanist that all three nodes share. Counting them could
+    /// start a failover of a healthy broker, so they make the broker unknown instead (invariant 5).
+    /// Two of them can also mean a failure: a missing route, and a connection that is closed before
+    /// its first response. `BrokerTracker` decides about those.
     async fn report_failed(&self, error: Cause, began: Timestamp) {
         self.note_silence();
         match error {

@@ -1,6 +1,11 @@
-//! The reachability of one broker through one listener, from its responses, refusals and silence.
+//! Judges whether this node reaches one broker through one listener, from the broker's responses,
+//! refused connections and silence.
 //!
-//! An unreachable broker must respond first, and then for some time, before it is healthy again.
+//! After a crash, the controller passes the results of the pings (`probe/pings.rs`) here, and the
+//! second refused connection makes the broker unreachable. That is only this node's vote. It goes
+//! into the report that the node sends to the other two (`observations.rs` in the controller).
+//!
+//! A broker that was unreachable is healthy again only after it has responded for some time.
 
 use std::time::Duration;
 
@@ -14,68 +19,82 @@ use tanist_model::failover::observation::{
     ROUND_TRIP_MAX, Reachability,
 };
 
-/// The broker counts as unreachable after this many refused connections. A single one can happen
-/// during a restart.
+/// A broker counts as unreachable after this many refused connections in a row. A single refusal
+/// can happen during a restart.
 const REFUSALS_MAX: u32 = 2;
 
-/// The usual gap and the usual response time are moving averages over about this many responses.
+/// The usual time between two responses and the usual response time are moving averages over about
+/// this many responses.
 const AVERAGE_COUNT: u32 = 8;
 
-/// Kafka responds to a ping within a few milliseconds, and from another continent within 300 ms.
-/// Longer response times are reported in multiples of this, so that an alert does not change with
-/// each response.
+/// A broker counts as slow if its responses to pings usually take this long. Kafka needs a few
+/// milliseconds, and up to 300 ms from another continent. The reported time is rounded down to a
+/// multiple of this value, so that an alert does not change with each response.
 const SLOW_RESPONSE_UNIT: Duration = Duration::from_millis(500);
 
-/// The timeout after the broker has closed a connection. A broker that only pauses keeps its
+/// How long a broker may stay silent after it has closed or refused a connection. This is shorter
+/// than the default timeout, which allows for pauses: a broker that only pauses keeps its
 /// connections open.
 const TIMEOUT_AFTER_CLOSE: Duration = Duration::from_secs(1);
 
-/// How long a pause is remembered. Some brokers pause only at the busiest time of the day.
+/// How long a broker's longest pause extends its timeout. Some brokers pause only at the busiest
+/// time of the day.
 const PAUSE_MEMORY: Duration = Duration::from_hours(24);
 
-/// Clients notice a pause of this length. Garbage collection normally takes less than half a
-/// second.
+/// From this length on, a broker's silence counts as a long pause, which clients notice. Garbage
+/// collection normally takes less than half a second.
 const LONG_PAUSE_MIN: Duration = Duration::from_secs(2);
 
-/// For how long a long pause counts as recent.
+/// For how long a long pause of a broker is counted in this node's report.
 const LONG_PAUSE_MEMORY: Duration = Duration::from_mins(10);
 
+/// What this node's pings have shown about one broker: whether it is reachable, how fast it
+/// responds, and how often it pauses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BrokerConnection {
     reachability: Reachability,
-    /// When the reachability changed. For an unreachable broker: when it first became unreachable.
+    /// When `reachability` last changed. A change between two kinds of unreachable, such as from
+    /// `Refused` to `TimedOut`, does not count.
     since: Timestamp,
-    /// When the broker last became reachable, other than after a late response.
+    /// When the broker last stopped being unreachable, unknown or recovering. A late response does
+    /// not change this time.
     recovered_at: Timestamp,
-    /// Silence counts from here: the last response, the end of its throttle, or the last time that
-    /// a probe failed for a known reason.
+    /// The time from which the broker's silence counts towards its timeout: its last response, the
+    /// end of that response's throttle time, or the last probe that failed for another reason than
+    /// a refusal or a timeout. It moves forward by any time in which this node did not run.
     silent_since: Timestamp,
     responded_at: Option<Timestamp>,
     last_success_sent_at: Option<Timestamp>,
-    /// For how long a quota has delayed the ping after the last response.
+    /// The throttle time of the last response, during which this node sends no ping. Zero if no
+    /// quota was exceeded.
     muted_for: Duration,
-    /// From here on, the broker has responded without a gap of [`LONG_PAUSE_MIN`].
+    /// Since when the broker has responded without a silence of [`LONG_PAUSE_MIN`] or more.
     steady_since: Timestamp,
+    /// The moving average of the time between two responses, without throttle times.
     usual_gap: Duration,
     usual_response_time: Duration,
     refusals: u32,
-    /// Whether the connection was closed since the last response. Such a gap does not count as a
-    /// pause.
+    /// Whether the broker has closed or refused a connection since its last response. If so, its
+    /// silence does not count as a pause, and a shorter timeout applies.
     was_closed: bool,
-    /// When the broker began to respond again after it was unreachable.
+    /// Since when a recovering broker has responded without being late. `None` if it is not
+    /// recovering, or has not responded since it was last late.
     responding_since: Option<Timestamp>,
-    /// Whether the broker must respond for some time before it is healthy.
+    /// Whether the broker was unreachable, and has not yet responded for `detect.healthy_after`.
     must_recover: bool,
-    /// Whether the broker has been in no ISR since it returned.
+    /// Whether the broker has returned after being unreachable, and has neither led a partition nor
+    /// joined an ISR since.
     is_catching_up: bool,
-    /// See [`BrokerObservation::failed_while_active`].
+    /// Whether Kafka still listed the broker as active seconds after it became unreachable. A
+    /// controlled shutdown would have fenced it. See [`BrokerObservation::failed_while_active`].
     failed_while_active: bool,
-    /// The longest silence after which the broker responded on the same connection, and when it
-    /// ended.
+    /// The broker's longest pause, and when it ended. A pause is a silence after which the broker
+    /// responded again, without having closed or refused a connection.
     longest_pause: (Duration, Timestamp),
     /// When the recent long pauses ended.
     long_pauses: Vec<Timestamp>,
-    /// Why the last attempt to open another connection failed.
+    /// Why the last check whether the broker accepts new connections has failed. `None` if a
+    /// connection was opened since.
     new_connection_error: Option<ProbeError>,
 }
 
@@ -116,13 +135,14 @@ impl BrokerConnection {
         self.responded_at.is_some()
     }
 
-    /// Returns whether the last irregularity was a long pause, and not a failure.
+    /// Returns whether the broker has had a long pause since it last recovered from a failure.
+    /// `tanist status` then names the pause as the reason why a failback waits.
     pub(super) fn was_late(&self) -> bool {
         self.steady_since > self.recovered_at
     }
 
-    /// Returns since when the broker has responded without a long pause. `None` if it does not
-    /// respond now.
+    /// Returns since when the broker has responded without a long pause. `None` if it is
+    /// unreachable, unknown or recovering, or has been silent for half of [`LONG_PAUSE_MIN`].
     pub(super) fn steady_since(&self, now: Timestamp) -> Option<Timestamp> {
         let responds = self
             .responded_at
@@ -135,8 +155,9 @@ impl BrokerConnection {
         (responds && is_reachable).then_some(self.steady_since)
     }
 
-    /// Returns what this node reports about the broker, together with the results of the other
-    /// checks.
+    /// Returns this node's view of the broker, for its report to the other nodes. `metadata_lag`
+    /// and `client_traffic` come from other checks, and are passed through. The caller adds gray
+    /// failures.
     pub(super) fn observation(
         &self,
         now: Timestamp,
@@ -179,7 +200,7 @@ impl BrokerConnection {
         }
     }
 
-    /// Returns the longest pause of the last day, or zero.
+    /// Returns the broker's longest remembered pause, or zero if that ended more than a day ago.
     fn longest_pause(&self, now: Timestamp) -> Duration {
         let (pause, ended_at) = self.longest_pause;
         if now.since(ended_at) <= PAUSE_MEMORY {
@@ -189,7 +210,7 @@ impl BrokerConnection {
         }
     }
 
-    /// Returns how many long pauses were recent at this time.
+    /// Returns how many long pauses of the broker have ended within the last [`LONG_PAUSE_MEMORY`].
     fn long_pauses(&self, now: Timestamp) -> u32 {
         let recent = self
             .long_pauses
@@ -206,12 +227,14 @@ impl BrokerConnection {
         }
     }
 
-    /// Returns how long responses take, if the broker responds and clients notice the delay.
+    /// Returns the broker's usual response time, rounded down to a multiple of
+    /// [`SLOW_RESPONSE_UNIT`]. `None` if the broker is faster than one unit, or does not respond.
     fn slow_responses(&self, now: Timestamp) -> Option<Duration> {
         let units = self.usual_response_time.as_millis() / SLOW_RESPONSE_UNIT.as_millis();
         let responds = match self.reachability {
             Reachability::Reachable | Reachability::Late | Reachability::Recovering => true,
-            // Each response of a very slow broker can come after the timeout.
+            // A very slow broker can time out before each of its responses. It still counts as
+            // responding until it has been silent for twice its usual response time.
             Reachability::TimedOut => self
                 .responded_at
                 .is_some_and(|at| now.since(at) < self.usual_response_time * 2),
@@ -221,7 +244,8 @@ impl BrokerConnection {
         is_slow.then(|| SLOW_RESPONSE_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
     }
 
-    /// Returns why new connections fail. If the broker is unreachable, that says nothing more.
+    /// Returns why new connections to the broker fail. `None` if they work, or if the broker is
+    /// unreachable: the error would then add nothing.
     fn new_connection_error(&self) -> Option<ProbeError> {
         if self.reachability.is_unreachable() {
             None
@@ -230,12 +254,16 @@ impl BrokerConnection {
         }
     }
 
-    /// Must be called if the broker leads a partition or is in an ISR.
+    /// Notes that the metadata shows the broker as a leader, or in an ISR with other brokers. It
+    /// has then caught up. An unreachable broker keeps its state, because Kafka may not have
+    /// noticed the failure yet.
     pub(super) fn takes_part(&mut self) {
         self.is_catching_up &= self.reachability.is_unreachable();
     }
 
-    /// Must be called regularly while the newest metadata shows the broker as active.
+    /// Notes that the newest metadata shows the broker as active: neither fenced nor shutting down.
+    /// Call it on each tick while that holds. If the broker has been unreachable for
+    /// [`KAFKA_FENCE_DELAY_MIN`] by then, it has not stopped through a controlled shutdown.
     pub(super) fn note_active(&mut self, now: Timestamp) {
         self.failed_while_active |=
             self.reachability.is_unreachable() && now.since(self.since) >= KAFKA_FENCE_DELAY_MIN;
@@ -245,13 +273,14 @@ impl BrokerConnection {
         self.new_connection_error = error;
     }
 
-    /// Returns the silence after which the broker counts as unreachable. A broker that has paused
-    /// for long may do so again, so it gets more time.
+    /// Returns how long the broker may be silent before it counts as unreachable. That is normally
+    /// `detect.timeout`. A broker that has paused for long may do so again, so it gets 1.5 times
+    /// its longest pause, up to twice the setting. One that has closed a connection gets less time.
     ///
     /// Silence does not show whether a broker is frozen or only pauses. If the timeout is too
     /// short, a failover makes clients wait longer than the pause would. If it is too long, clients
-    /// wait for a frozen broker. Decision 11 compares these costs. Even the longest default timeout
-    /// ends before Kafka would fence the broker.
+    /// wait for a frozen broker. Decision 11 compares these costs. With the default settings, even
+    /// the longest timeout ends before Kafka would fence the broker.
     fn timeout(&self, now: Timestamp, policy: &DetectPolicy) -> Duration {
         if self.was_closed {
             return TIMEOUT_AFTER_CLOSE.min(policy.timeout);
@@ -259,7 +288,8 @@ impl BrokerConnection {
         (self.longest_pause(now) * 3 / 2).clamp(policy.timeout, policy.timeout_max())
     }
 
-    /// Records a response. `sent_at` is when the request was sent, if known.
+    /// Records a response of the broker. `sent_at` is when the request was sent, if known.
+    /// `local_health` is this node's health score, where 0 is healthy.
     pub(super) fn responded(
         &mut self,
         at: Timestamp,
@@ -269,19 +299,22 @@ impl BrokerConnection {
     ) {
         if self.responded_at.is_some() && !self.was_closed {
             let gap = at.since(self.silent_since);
-            // Limit the gap, so that an outage does not make long gaps look usual.
+            // Limit what one gap between responses adds to the average. Otherwise, one outage would
+            // make long gaps look usual.
             self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2))
                 / AVERAGE_COUNT;
 
-            // If this node did not notice the silence, or is in poor health, it was probably paused
-            // itself. After more than the longest timeout, a failover was right.
+            // The gap counts as a pause of the broker only if this node noticed the silence while
+            // it lasted, and is healthy itself. Otherwise, it was probably this node that paused. A
+            // pause beyond the longest timeout does not extend the timeout, because a failover is
+            // right for such a pause.
             let has_paused = self.reachability != Reachability::Reachable && local_health == 0;
             if has_paused && (self.longest_pause(at)..=policy.timeout_max()).contains(&gap) {
                 self.longest_pause = (gap, at);
             }
 
-            // An overloaded broker needs as long for every response. It is slow, and does not
-            // pause.
+            // Count a long pause only if the gap is much longer than the previous response took. An
+            // overloaded broker takes long for every response: it is slow, but does not pause.
             if has_paused && gap.saturating_sub(self.last_response_time()) >= LONG_PAUSE_MIN {
                 self.long_pauses
                     .retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
@@ -321,10 +354,10 @@ impl BrokerConnection {
             return self.set_reachability(Reachability::Reachable, at);
         }
 
-        // A broker that responds again may fail again at once. If one response made it healthy, it
-        // could be chosen as a new leader between two failures. So it stays `Recovering` until it
-        // has responded for `detect.healthy_after` without a gap. This node stops reporting it as
-        // unreachable with the first response.
+        // The broker was unreachable, and may fail again at once. If one response made it healthy,
+        // it could be chosen as a new leader between two failures. So it stays `Recovering` until
+        // it has responded for `detect.healthy_after` without being late. `Recovering` is no vote
+        // for a failure: this node withdraws that vote with the first response.
         let responding_since = *self.responding_since.get_or_insert(at);
         if at.since(responding_since) >= policy.healthy_after {
             self.must_recover = false;
@@ -335,13 +368,16 @@ impl BrokerConnection {
         }
     }
 
-    /// Records the throttle time of the last response. No ping is sent meanwhile, so it is no
-    /// silence.
+    /// Records the throttle time of the last response. This node sends no ping during that time, so
+    /// it does not count as silence of the broker.
     pub(super) fn throttled(&mut self, muted_for: Duration) {
         self.muted_for = muted_for;
         self.silent_since = self.silent_since.plus(muted_for);
     }
 
+    /// Records that the broker has closed the connection for pings. This is the first sign of a
+    /// crash, but makes a reachable broker only `Late`. The attempts to reconnect show whether it
+    /// has failed.
     pub(super) fn closed(&mut self, at: Timestamp) {
         self.was_closed = true;
         self.refusals = 0;
@@ -351,32 +387,39 @@ impl BrokerConnection {
         }
     }
 
-    /// Records a refused connection. After [`REFUSALS_MAX`] in a row, the broker is unreachable
-    /// without a timeout.
+    /// Records a refused connection. After [`REFUSALS_MAX`] refusals in a row, the broker is
+    /// unreachable at once, without waiting for its timeout.
     ///
-    /// A refusal does not prove that the process has ended: a firewall can refuse this node alone.
-    /// That is acceptable, because the result is only this node's vote. A failover needs a second
-    /// node, and the third must not reach the broker either (decision 4).
+    /// A refusal does not prove that the broker's process has ended: a firewall can refuse this
+    /// node alone. That is acceptable, because the result is only this node's vote. A failover
+    /// needs the vote of a second node, and the third must not reach the broker either
+    /// (decision 4).
     pub(super) fn refused(&mut self, at: Timestamp) {
         self.was_closed = true;
         self.responding_since = None;
         self.refusals = self.refusals.saturating_add(1);
         if self.refusals >= REFUSALS_MAX {
             self.set_unreachable(Reachability::Refused, at);
-            // People restart a broker to end its pauses. The next process has not paused yet.
+            // Forget the long pauses. People restart a broker to end its pauses, and the next
+            // process has not paused yet.
             self.long_pauses.clear();
         }
     }
 
-    /// Records that new connections are accepted, and closed before the first response.
+    /// Records that several new connections were accepted, and then closed before the first
+    /// response. A proxy does that if it cannot reach its broker, and so does a healthy broker with
+    /// too many connections. `lag` says whether the broker keeps up with Kafka's metadata log.
     pub(super) fn closed_early(&mut self, at: Timestamp, lag: MetadataLagState) {
-        // This node may use the wrong security protocol, and so may the other two (invariant 5).
+        // If the broker has never responded, this node may use the wrong security protocol, and so
+        // may the other two. The broker is then unknown, not failed (invariant 5).
         if !self.has_ever_responded() {
             return self.probe_failed(at, ProbeError::ClosedEarly);
         }
 
-        // While the open connection is only silent, its timeout decides. A load balancer closes new
-        // connections to a broker that hangs, which must not hide that silence.
+        // Ignore the early closes while the connection for pings is open but silent, and let the
+        // timeout decide. A load balancer also closes new connections to a broker that hangs. That
+        // broker must count as `TimedOut`, because `Closed` needs a second sign for a failover. A
+        // broker that has timed out but keeps up with the metadata log does not hang.
         let may_hang = match self.reachability {
             Reachability::Reachable | Reachability::Late | Reachability::Recovering => true,
             Reachability::TimedOut => lag != MetadataLagState::CaughtUp,
@@ -390,12 +433,13 @@ impl BrokerConnection {
         self.silent_since = at;
         self.refusals = 0;
         self.set_unreachable(Reachability::Closed, at);
-        // The process may have ended, as after refusals.
+        // Forget the long pauses, because the process that had them may have ended.
         self.long_pauses.clear();
     }
 
-    /// A ping or a new connection timed out. The next tick judges the silence, because only then is it
-    /// known whether this node has run meanwhile.
+    /// Records that a ping or a new connection has timed out, or that the route to the broker is
+    /// gone. This never makes the broker unreachable by itself. The next tick judges the silence,
+    /// because only then is it known whether this node was running all the time.
     pub(super) fn got_no_response(&mut self, at: Timestamp) {
         self.refusals = 0;
         self.responding_since = None;
@@ -407,15 +451,15 @@ impl BrokerConnection {
         }
     }
 
-    /// Records that this node did not run for some time, as on a laptop that sleeps. It sent no ping
-    /// meanwhile, so that time is no silence.
+    /// Records that this node did not run for the time `lasted`, as on a laptop that sleeps. It
+    /// sent no ping meanwhile, so that time does not count as silence of the broker.
     pub(super) fn node_paused(&mut self, now: Timestamp, lasted: Duration) {
         let silent_for = now.since(self.silent_since);
         self.silent_since = self.silent_since.plus(lasted.min(silent_for));
     }
 
-    /// The probe failed for a reason that says nothing about the broker. This does not count as
-    /// silence.
+    /// Records that a ping or a connection has failed for a reason that says nothing about the
+    /// broker. The broker becomes unknown, and its silence counts from now.
     ///
     /// A failed authentication, for example, can hit all nodes at once while the broker serves its
     /// clients. If it counted as silence, the nodes would agree on a failure of a healthy broker.
@@ -428,7 +472,8 @@ impl BrokerConnection {
         self.set_reachability(Reachability::Unknown(error), at);
     }
 
-    /// Must be called regularly.
+    /// Judges the broker's silence: it is late after 1.5 times the usual gap between responses, and
+    /// unreachable after its timeout. Call this regularly, because silence causes no event.
     pub(super) fn tick(&mut self, now: Timestamp, policy: &DetectPolicy) {
         let late = self.usual_gap.max(PING_INTERVAL) * 3 / 2;
         if now.since(self.silent_since) > late {
@@ -447,8 +492,8 @@ impl BrokerConnection {
             Reachability::Late | Reachability::Recovering if silent => {
                 self.set_unreachable(Reachability::TimedOut, now)
             }
-            // Connections are no longer refused but time out. The broker has been unreachable all
-            // the time.
+            // The broker refused or closed connections before, and now they time out. Only the
+            // reason changes: the broker has been unreachable all the time.
             Reachability::Refused | Reachability::Closed
                 if silent && self.refusals < REFUSALS_MAX =>
             {
