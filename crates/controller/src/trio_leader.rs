@@ -1,5 +1,12 @@
-//! What only the trio leader does. Everything here is volatile: the next one starts with an
-//! empty `TrioLeader`.
+//! The work that only the trio leader does: it decides, runs plans and answers operators.
+//!
+//! On the path of a crash, [`TrioLeader::decide`] gets a snapshot with the nodes' reports
+//! (`observations.rs`) and Kafka's metadata. It runs detection, planning and the guard, and writes
+//! an intent: the audit record that announces a plan. When Raft has committed the intent
+//! (`records.rs`), the plan starts (`execution.rs`).
+//!
+//! Nothing in this file is stored or replicated. The next trio leader starts with a new
+//! [`TrioLeader`], and knows only the replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,30 +59,35 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
 
-/// A round that has planned for a shorter time is followed by no pause.
+/// The trio leader pauses its decisions only after a planning round that took at least this long.
+/// See [`TrioLeader::pause_after_planning`].
 const PLANNING_PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// How long the trio leader does not decide while another node takes over. An election takes no
-/// longer.
+/// How long the trio leader makes no decisions after it has asked Raft to hand its role to another
+/// node. The Raft election takes no longer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long another node may still report what an audit record already says.
+/// A node reports that it has rebuilt its audit log until it receives the audit record about that.
+/// For this long after that record, such reports count as repeats and are not recorded.
 const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
 
-/// The volatile state of the trio leader.
+/// What a node keeps in memory while it is the trio leader. All of it is dropped when the node
+/// loses that role.
 #[derive(Debug)]
 pub(super) struct TrioLeader {
     pub(super) records: RecordWriter,
     memories: IncidentMemories,
-    /// What the plans of this trio leader have done in each open incident. Only alerts depend on
-    /// this.
+    /// For each open incident, what the plans of this trio leader have done to replace the failed
+    /// broker. Only alerts depend on this field.
     takeovers: BTreeMap<IncidentId, Takeovers>,
     transient_findings: TransientFindings,
+    /// The plan that is running, if any.
     execution: Option<PlanExecution>,
     /// When the last plan of this trio leader ended. Older metadata does not show what the plan
     /// changed.
     plan_ended_at: Option<Timestamp>,
-    /// Intents of earlier leaders whose results are being read back.
+    /// The intents that this trio leader does not run, but whose results it is reading back from
+    /// Kafka, by the ID of the read. See [`Self::reconcile`].
     reconciling: BTreeMap<OperationId, PlanDigest>,
     probe_requests: ProbeRequests,
     transfer: LeadershipTransfer,
@@ -84,9 +96,12 @@ pub(super) struct TrioLeader {
     lost_replicas: LostReplicas,
     open_requests: OpenRequests,
     requests: Vec<WaitingRequest>,
+    /// From this time on, a tick starts the next decision round, even if nothing has changed.
     decision_due_at: Timestamp,
+    /// No decision round starts before this time. It is set after a slow round, and while another
+    /// node takes over as the trio leader.
     decide_not_before: Timestamp,
-    /// When the present step began, if it has made a plan.
+    /// When the current call of `Controller::step` began, if that call has made a plan.
     planning_began_at: Option<Timestamp>,
 }
 
@@ -95,25 +110,29 @@ pub(super) struct TrioLeader {
 struct WaitingRequest {
     sender: RequestSender,
     request: OperatorRequest,
-    /// Only requests about changes need a plan.
+    /// The plan for a requested change to the cluster. `None` for all other requests.
     plan: Option<NewPlan>,
 }
 
-/// How much waits at a trio leader. The simulator checks that nothing grows without limit.
+/// The lengths of the trio leader's queues. The simulator checks that none grows without limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// Audit records that wait for the next batch.
+    /// Audit records that wait to be proposed to Raft in the next batch.
     pub records: usize,
     /// Operators who wait for an answer.
     pub operators: usize,
-    /// The most reviews that the trio leader remembers for one incident.
+    /// The largest number of reviews by the language model that the trio leader remembers for one
+    /// incident.
     pub reviews: usize,
 }
 
 impl TrioLeader {
-    /// Starts to lead. If all nodes were down, approvals are no longer valid.
+    /// Sets up a node that has just been elected as the trio leader. It records the election, and
+    /// begins to read back from Kafka what became of plans that earlier trio leaders left open.
     ///
-    /// `unrecorded` is how long the last trio leader went on after its last audit record.
+    /// If `all_nodes_were_down`, the plans and changes that wait for an approval are withdrawn.
+    /// `unrecorded` is how long the previous trio leader stayed in its role after its last audit
+    /// record. That time is added to the write outages that are still open.
     pub(super) fn new(
         context: &mut StepContext<'_>,
         term: Term,
@@ -181,7 +200,8 @@ impl TrioLeader {
         leader
     }
 
-    /// Returns who still waits for an answer.
+    /// Returns the senders of all requests that have no answer yet, so that a node that stops being
+    /// the trio leader can tell them.
     pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
         self.requests
             .into_iter()
@@ -213,27 +233,30 @@ impl TrioLeader {
         }
     }
 
-    /// Forgets a dropped batch. The next decision writes its audit records again if they are still
+    /// Forgets a batch of audit records that Raft has dropped, and tells the waiting operators that
+    /// the outcome is unknown. The next decision round writes the records again if they are still
     /// needed.
     ///
-    /// It waits for the next tick, because Raft refuses all proposals while leadership is
-    /// transferred.
+    /// This function does not start that round, but leaves it to a later event such as the next
+    /// tick. Raft refuses all proposals during a leadership transfer, so a retry at once would be
+    /// dropped too.
     pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Changed {
         self.records.batch_dropped();
         self.records.answer_unknown(context, |_| true);
         Changed::Nothing
     }
 
-    /// Takes over a committed audit record, if this trio leader wrote it.
+    /// Acts on an audit record that Raft has committed: for example, an intent starts its plan, and
+    /// an outcome ends it. Ignores records that this node did not write in its current Raft term.
     pub(super) fn record_committed(
         &mut self,
         context: &mut StepContext<'_>,
         head: ChainHead,
         record: &AuditRecord,
     ) -> Changed {
-        // Only an intent of this term may start a plan (invariant 2). The trio leader of an earlier
-        // term, even if it was this node, may have sent the steps of its intent already.
-        // `reconcile` closes such intents instead.
+        // Only an intent of the current Raft term may start a plan (invariant 2). The trio leader
+        // of an earlier term, even if it was this node, may have sent the steps of its intent
+        // already. For those intents, `reconcile` only reads the result back from Kafka.
         if record.written_by != context.options.me || record.term != self.records.term {
             return Changed::Nothing;
         }
@@ -276,8 +299,9 @@ impl TrioLeader {
         Changed::Decision
     }
 
-    /// Records that a change has failed, if this outcome was its last attempt. The state counts the
-    /// attempts, but readers of the audit log have only the records.
+    /// Records that a requested change has failed, if the plan of `outcome` was its last allowed
+    /// attempt. The replicated state counts the attempts and marks the change as failed by itself,
+    /// but a reader of the audit log would not see that without an audit record.
     fn record_failed_change(&mut self, state: &State, outcome: &AuditRecord) {
         if let Some(id) = outcome.incident.map(ChangeId)
             && let Some(change) = state.changes.get(&id)
@@ -288,7 +312,8 @@ impl TrioLeader {
         }
     }
 
-    /// Starts the plan of a committed intent.
+    /// Starts the plan of a committed decision, if that decision is an intent to act and no other
+    /// plan is running.
     fn decision_committed(
         &mut self,
         context: &mut StepContext<'_>,
@@ -302,9 +327,11 @@ impl TrioLeader {
         };
 
         match decision.verdict {
-            // A part of a dropped batch can still be committed, and so can the one that has
-            // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
-            // that of an earlier trio leader, and the same plan ends with the first.
+            // A second intent was committed while a plan runs. That can happen after Raft has
+            // dropped a batch: a part of that batch can still be committed, and so can the batch
+            // that replaced it. Only the first intent may run (invariant 9). If the second has
+            // another plan, `reconcile` closes it without sending a step. If it has the same plan,
+            // the outcome of the running plan closes both.
             DecidedAction::Act { .. } if self.execution.is_some() => {
                 if let Some(running) = &self.execution
                     && running.digest != digest
@@ -331,7 +358,7 @@ impl TrioLeader {
         }
     }
 
-    /// Continues the running plan as far as the facts allow.
+    /// Advances the running plan, if there is one, until it has to wait or has ended.
     pub(super) fn execute(&mut self, context: &mut StepContext<'_>) {
         let record = self
             .execution
@@ -379,7 +406,9 @@ impl TrioLeader {
         Changed::RunningPlan
     }
 
-    /// Writes the audit record that the running plan needs before it can continue or end.
+    /// Writes the audit record that the running plan needs before it can continue or end. If that
+    /// record is the plan's outcome, this also notes how long the next plan of the incident must
+    /// wait.
     fn write_for_plan(&mut self, context: &mut StepContext<'_>, body: Option<Body>) {
         let Some(execution) = &self.execution else {
             return;
@@ -418,8 +447,8 @@ impl TrioLeader {
         self.write_outcome(context, id, outcome);
     }
 
-    /// Writes the outcome of a plan, and a note into the incident of each other broker that it has
-    /// replaced.
+    /// Writes the outcome of a plan. If the plan has replaced several failed brokers at once, the
+    /// incident of each other broker gets an audit record that points to `incident`.
     fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
         let notes = self.joint_failovers(context, incident, &outcome);
         if let Some(broker) = context.state.broker_of(incident)
@@ -444,7 +473,8 @@ impl TrioLeader {
         }
     }
 
-    /// Returns the incidents of the other brokers that a plan has replaced, each with its note.
+    /// For a plan that covers several failed brokers, returns the incidents of the other brokers
+    /// that it has really replaced. Each comes with the content of the audit record that says so.
     fn joint_failovers(
         &self,
         context: &StepContext<'_>,
@@ -477,18 +507,20 @@ impl TrioLeader {
         notes
     }
 
-    /// Reads back from Kafka what became of an earlier trio leader's plan. None of its steps is
-    /// sent again (invariant 10).
+    /// Begins to read back from Kafka what became of the plan of an intent that this trio leader
+    /// does not run. Usually, an earlier trio leader has left that intent open. None of the plan's
+    /// steps is sent again (invariant 10).
     ///
-    /// The log does not show whether the last steps were sent, and a repeated step could undo a
-    /// change that somebody has made since (decision 5). Until the outcome is recorded, the guard
+    /// The audit log does not show whether the last steps were sent, and a repeated step could undo
+    /// a change that somebody has made since (decision 5). Until the outcome is recorded, the guard
     /// holds back every other plan, even a failover (invariant 9). If the broker still needs a
     /// failover then, a new snapshot gives a new plan.
     fn reconcile(&mut self, context: &mut StepContext<'_>, digest: PlanDigest) {
         let operation = context.next_operation();
         self.reconciling.insert(operation, digest);
 
-        // A failed broker may never respond, and there may be only one other.
+        // The read-back leaves out unhealthy brokers. It would otherwise wait for two responses
+        // although a failed broker may never respond, and only one other broker may be left.
         let now = context.now.at;
         let excluded = context.observations.tracker.unhealthy_brokers(now);
         context.effects.push(Effect::ReadBack {
@@ -498,6 +530,8 @@ impl TrioLeader {
         });
     }
 
+    /// Writes the outcome of an intent from the metadata that [`Self::reconcile`] has requested, or
+    /// repeats the read if too few brokers have responded.
     fn close_reconciled_intent(
         &mut self,
         context: &mut StepContext<'_>,
@@ -508,10 +542,11 @@ impl TrioLeader {
             return;
         };
 
-        // A broker that is cut off from the controllers shows old metadata, so the trio leader
-        // repeats the read-back until two brokers respond (decision 5), if two are healthy. But no
-        // metadata shows a request that a broker still holds. So the outcome lists a fast failover
-        // as an open request, and `open_requests.rs` watches its partitions.
+        // A broker that is cut off from Kafka's controllers responds with old metadata. So the trio
+        // leader repeats the read-back until two brokers respond (decision 5), if two are healthy.
+        // Even current metadata does not show a request that a broker still holds and may forward
+        // later. So the outcome lists a fast failover as an open request, and `open_requests.rs`
+        // watches its partitions.
         if !result.is_complete() {
             return self.reconcile(context, digest);
         }
@@ -521,7 +556,8 @@ impl TrioLeader {
         };
         let mut outcome = reconciled_outcome(&intent.plan, digest, &metadata);
 
-        // A broker that was down already cannot have got the request, and may never return.
+        // An open request lasts until no broker can still hold it. Do not wait for a broker that
+        // was down before this failure: it cannot have received the request, and may never return.
         let state = context.state;
         let failed_at = state
             .broker_of(intent.incident)
@@ -540,7 +576,8 @@ impl TrioLeader {
         self.probe_requests.awaits_metadata()
     }
 
-    /// Records a review, if this trio leader waits for it.
+    /// Records the language model's review of a plan, if this trio leader has requested that review
+    /// and does not have it yet.
     pub(super) fn receive_review(
         &mut self,
         incident: IncidentId,
@@ -575,8 +612,8 @@ impl TrioLeader {
         Changed::RunningPlan
     }
 
-    /// Carries out operators' requests, except those that have to wait until all audit records are
-    /// committed.
+    /// Carries out the waiting requests of operators. A request that depends on the latest
+    /// replicated state, such as an approval, keeps waiting until all audit records are committed.
     pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
         for waiting in std::mem::take(&mut self.requests) {
             let sender = waiting.sender;
@@ -585,7 +622,8 @@ impl TrioLeader {
                 context.answer(sender, answer_repeated(context, request));
                 continue;
             }
-            // Requests must not pile up behind a batch that may wait for hours.
+            // Raft has not committed the last batch of audit records in time, and may not do so for
+            // hours. Answer at once, so that requests do not pile up meanwhile.
             if self.records.is_stuck(context.now.at) {
                 context.answer(sender, OperatorResponse::OutcomeUnknown);
                 continue;
@@ -617,7 +655,8 @@ impl TrioLeader {
         }
     }
 
-    /// Returns whether the trio leader may decide now, and sets when it decides again.
+    /// Returns whether a decision round may run now, and sets when the next one is due. No round
+    /// runs while audit records wait for their commit, or before `decide_not_before`.
     pub(super) fn may_decide(&mut self, now: Timestamp) -> bool {
         if !self.records.has_committed_all() {
             return false;
@@ -632,10 +671,15 @@ impl TrioLeader {
         may_decide
     }
 
-    /// One decision round.
+    /// Runs one decision round on a snapshot: judges each broker, plans failovers, lets the guard
+    /// check them, and queues the resulting audit records. Failbacks, requested changes and alerts
+    /// follow.
+    ///
+    /// This function changes nothing in Kafka. A plan starts only when Raft has committed its
+    /// intent.
     pub(super) fn decide(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
         if self.transfer.begin(context, &mut self.records) {
-            return; // Another node is about to lead.
+            return; // Another node is about to become the trio leader.
         }
 
         let health = &ClusterHealth::judge(snapshot, &context.options.policy);
@@ -643,11 +687,12 @@ impl TrioLeader {
         self.write_trio_facts(context, snapshot);
         self.probe_requests.send(context, health, snapshot);
         if switch_off_fast_failover(context, &mut self.records) {
-            return; // The next plan needs the new setting.
+            return; // The next plan must wait until the changed setting is committed.
         }
 
-        // No other plan may take the turn of the failover that waits. The last response starts the
-        // next round, and each tick checks the deadline.
+        // If a failover still waits for the followers' log end offsets, end the round here. Only
+        // one plan runs at a time, so no other plan may start ahead of that failover. The last
+        // response starts the next round, and each tick checks whether the wait has timed out.
         let fresh_log_end_offsets = &mut context.observations.fresh_log_end_offsets;
         if fresh_log_end_offsets.awaits_log_end_offsets(
             context.now.at,
@@ -688,9 +733,10 @@ impl TrioLeader {
             plan_ended_at: self.plan_ended_at,
         };
 
-        // This order chooses the next plan, because only the first intent of a round is recorded
-        // (`records.rs`): failovers, cancels of removals, failbacks, and then requested changes.
-        // All of them wait for the same metadata.
+        // The order of the calls below sets the priority of plans, because only the first intent of
+        // a round is recorded (`records.rs`). Failovers come first, then cancels of unwanted
+        // replica removals, then failbacks, and last requested changes. After a plan has ended, all
+        // of them wait for newer metadata (`plan_ended_at`), so none overtakes another.
         let mut has_waiting_failover = false;
         for evaluated in &findings {
             let awaits_neighbour = evaluated.planned.plan().is_some()
@@ -731,8 +777,9 @@ impl TrioLeader {
         }
     }
 
-    /// Records what the nodes ask for, unless a plan or another audit record would have to wait for
-    /// it.
+    /// Writes the audit records that nodes request in their reports, such as their version and
+    /// settings. Does nothing while a plan runs or other audit records wait, so that it delays
+    /// neither.
     fn write_node_records(&mut self, context: &StepContext<'_>) {
         if !self.records.has_committed_all() || !context.state.intents.is_empty() {
             return;
@@ -783,7 +830,9 @@ impl TrioLeader {
         }
     }
 
-    /// Forgets closed incidents and findings that have passed.
+    /// Drops what the trio leader remembers about closed incidents and ended changes, unless a
+    /// review is still awaited. Also drops the transient findings of brokers that have no finding
+    /// any more.
     fn forget_ended(&mut self, context: &StepContext<'_>, found: &[BrokerId]) {
         self.transient_findings
             .retain(|broker, _| found.contains(broker));
@@ -796,8 +845,8 @@ impl TrioLeader {
         });
     }
 
-    /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
-    /// logs and their gaps, expired approvals.
+    /// Records news about the trio itself: the Kafka cluster's ID, nodes that have joined, pause
+    /// files, rebuilt audit logs, gaps in the audit log, and expired requests for approval.
     fn write_trio_facts(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
         let state = context.state;
         let observations = &context.observations;
@@ -827,7 +876,8 @@ impl TrioLeader {
         }
 
         for (node, (_, report)) in &observations.reports {
-            // The node repeats its report until it has this audit record.
+            // A node keeps reporting its rebuilt audit log until it has received the audit record
+            // about it. Do not record these repeats.
             let is_recorded = state
                 .rebuilt_audit_logs
                 .get(node)
@@ -856,11 +906,13 @@ impl TrioLeader {
         }
     }
 
-    /// Lets the trio leader not decide for as long as its last round took, if that has made a plan.
+    /// After a round that has made a plan, pauses decisions for as long as that round took, but at
+    /// most for [`ROUND_INTERVAL`].
     ///
-    /// Each report starts a round, and each round plans again while a failure lasts. With thousands
-    /// of partitions or a slow machine, the reports come faster than that. Without a pause, the
-    /// trio leader would read nothing else, not even Kafka's response to the running plan.
+    /// Each report from a node starts a round, and each round plans again while a failure lasts.
+    /// With thousands of partitions or a slow machine, reports arrive faster than rounds end.
+    /// Without a pause, the trio leader would read nothing else, not even Kafka's response to the
+    /// running plan.
     pub(super) fn pause_after_planning(&mut self, now: Timestamp) {
         if let Some(began_at) = self.planning_began_at.take()
             && now.since(began_at) >= PLANNING_PAUSE_MIN
@@ -871,7 +923,8 @@ impl TrioLeader {
     }
 }
 
-/// Returns whether a broker is not active, and its outage began before this time.
+/// Returns whether Kafka's metadata does not show `broker` as active, and its recorded outage began
+/// before `time`.
 fn was_down_before(
     broker: BrokerId,
     time: LogTime,
@@ -884,7 +937,8 @@ fn was_down_before(
             .is_some_and(|outage| outage.failed_at < time)
 }
 
-/// Returns whether this is the ID of a change that is active, or has left throttle rates behind.
+/// Returns whether `id` belongs to a requested change that is still active, or whose replication
+/// throttle rates are still set on brokers.
 fn is_running_change(id: IncidentId, state: &State) -> bool {
     state
         .changes

@@ -1,10 +1,12 @@
-//! Detection: finds out from a snapshot what is wrong with each broker.
+//! Detection: finds out what is wrong with each broker.
 //!
-//! Each decision round judges every broker once, into a [`BrokerHealth`].
+//! On the path of a crash, the trio leader passes in a snapshot with the reports of all nodes and
+//! Kafka's metadata. Each decision round judges every broker once, into a [`BrokerHealth`]. Its
+//! finding, the diagnosis of that broker, goes to `plan.rs` next.
 //!
-//! The first matching rule in `FINDING_RULES` names the finding. If a broker seems unreachable but
-//! no rule matches yet, for example because there is no majority or no fresh metadata, there is no
-//! finding until [`INCONCLUSIVE_AFTER`] has passed.
+//! The first matching rule in `FINDING_RULES` gives the kind of the finding. A broker can seem
+//! unreachable while no rule matches yet, for example because there is no majority or no fresh
+//! metadata. It then has no finding until [`INCONCLUSIVE_AFTER`] has passed.
 
 mod health;
 #[cfg(test)]
@@ -24,38 +26,47 @@ use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reach
 use tanist_model::failover::snapshot::{BrokerLoad, Snapshot};
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition};
 
-/// What a snapshot says about one broker. The rules read nothing else.
+/// What a snapshot says about one broker. The rules in [`FINDING_RULES`] read nothing else.
 struct BrokerEvidence {
     votes: VoteCount,
+    /// Whether the broker keeps up with Kafka's metadata log, which shows that its process runs.
     catch_up: CatchUpResult,
-    /// Whether the broker has fetched a metadata record since a majority saw it as unreachable.
+    /// Whether the broker keeps up with the metadata log, and has fetched a record of it since a
+    /// majority of the nodes saw the broker as unreachable.
     is_caught_up: bool,
-    /// For how long it has fetched no metadata record, according to the node that has seen most.
+    /// For how long the broker has lagged in the metadata log without fetching a record. This is
+    /// the longest time that any node reports.
     stalled_for: Duration,
     client_traffic: ClientTraffic,
     load: BrokerLoad,
     broker_state: BrokerState,
-    /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
-    /// Also `true` once [`INCONCLUSIVE_AFTER`] has passed.
+    /// Whether Kafka's metadata was read after the broker became unreachable, so that it would show
+    /// a controlled shutdown. Also `true` once the broker has been unreachable for
+    /// [`INCONCLUSIVE_AFTER`].
     is_metadata_recent: bool,
-    /// Whether it was in no ISR that it could have given up.
+    /// Whether a majority of the nodes has seen the broker in no ISR since it last returned. Its
+    /// absence from the ISRs is then no sign of a controlled shutdown.
     was_catching_up: bool,
-    /// Whether a majority has seen it fail before Kafka fenced it.
+    /// Whether a majority of the nodes has seen the broker still active in Kafka's metadata seconds
+    /// after it became unreachable. A controlled shutdown would have fenced it first.
     failed_while_active: bool,
+    /// Whether Kafka unfenced the broker some seconds ago, and it has not responded since.
     is_just_unfenced: bool,
-    /// What a majority sees although the broker responds, and for how long.
+    /// The gray failure that a majority of the nodes sees, and for how long. In a gray failure, the
+    /// broker responds but does not do its work.
     gray_failure: Option<(FindingKind, Duration)>,
 }
 
-/// A broker that has fetched this many metadata records in time has run for some seconds.
+/// A broker that has fetched this many consecutive records of the metadata log in time has been
+/// running for some seconds. Kafka writes such a record every 500 ms.
 const RUNNING_RECORDS_MIN: u32 = 6;
 
-/// A broker that responded this long after a failure had worked again. Shortly after a failure,
-/// some nodes may still get responses.
+/// A response shows that a failed broker has worked again only if the request was sent more than
+/// this long after the failure. Shortly after a failure, some nodes may still get responses.
 const WORKED_AGAIN_MIN: Duration = Duration::from_secs(3);
 
-/// How many records a broker that still responds must lag behind. Kafka writes at least two a
-/// second.
+/// A broker counts as far behind in the metadata log if it lacks at least this many records. Kafka
+/// writes at least two a second.
 const LAG_RECORDS_MIN: u64 = 4;
 
 /// After this time, Tanist reports that its nodes disagree about a broker or cannot judge it.
@@ -66,11 +77,12 @@ struct FindingRule {
     matches: fn(&BrokerEvidence) -> bool,
 }
 
-/// The rules, in the order in which they are tried.
+/// The rules that diagnose a broker. They are tried in this order, and the first match wins.
 ///
 /// A broker that is starting or has shut down refuses connections too, so it can also match the
-/// rule of a failure. Its rules come first, or a rolling restart would look like a series of
-/// failures. The two rules that only report doubt come last.
+/// rule of a failure. The rules for these two cases come first, or a rolling restart would look
+/// like a series of failures. `ConflictingViews` and `Unknown` come last, because they only say
+/// that the nodes cannot tell.
 const FINDING_RULES: &[FindingRule] = &[
     FindingRule {
         kind: FindingKind::BrokerRecovering,
@@ -130,10 +142,11 @@ const FINDING_RULES: &[FindingRule] = &[
     },
 ];
 
-/// The broker refuses connections, but follows the metadata log again after it lagged or was
-/// fenced: it is starting.
+/// Returns whether the broker is starting: it refuses connections, but follows the metadata log
+/// again after it lagged or was fenced.
 fn is_recovering(evidence: &BrokerEvidence) -> bool {
-    // A broker at its connection limit looks the same after a short pause.
+    // A running broker at its connection limit also closes new connections, and after a short pause
+    // it has lagged too. If clients still write to the broker, it is not starting.
     let serves_clients = evidence.votes.needs_second_sign()
         && matches!(evidence.client_traffic, ClientTraffic::Active(_));
 
@@ -145,11 +158,11 @@ fn is_recovering(evidence: &BrokerEvidence) -> bool {
         && !evidence.has_started()
 }
 
-/// The broker refuses connections, but it had given up all its leaderships and ISR memberships
-/// before.
+/// Returns whether the broker has completed a controlled shutdown: it refuses connections, and has
+/// given up all its leaderships and ISR memberships.
 ///
-/// A broker without replicas has nothing to give up. But a controlled shutdown fences it at once,
-/// and a crash only seconds later.
+/// A broker without replicas has nothing to give up, so its state in the metadata decides. A
+/// controlled shutdown fences it at once, while Kafka fences a crashed broker only seconds later.
 fn is_shut_down(evidence: &BrokerEvidence) -> bool {
     let left_all_isrs = evidence.load.partitions_led == 0 && evidence.load.shared_isrs == 0;
     let has_left = match evidence.load.replicas {
@@ -163,15 +176,17 @@ fn is_shut_down(evidence: &BrokerEvidence) -> bool {
         && !evidence.has_started()
 }
 
-/// A leader is unreachable, and it is not yet known whether it still follows the metadata log.
+/// Returns whether a broker that leads partitions is unreachable, while it is not yet known whether
+/// it still follows the metadata log. A crash usually gets this finding first.
 ///
 /// The broker may be alive, and only cut off from its clients. The metadata log can take a second
 /// to show that, and clients would wait meanwhile. So this finding already leads to a failover
 /// (decision 3). If the broker is alive, it keeps its replicas and is back in the ISRs within 2 s
 /// (decision 4).
 ///
-/// Connections that are accepted and closed are not enough, because a broker at its connection
-/// limit still serves its clients. The finding then waits for the metadata log.
+/// The rule does not match if the majority depends on nodes whose connections are accepted and then
+/// closed. A broker at its connection limit does that too, and still serves its clients. In that
+/// case, detection waits for the metadata log.
 fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
         && !evidence.votes.needs_second_sign()
@@ -192,18 +207,20 @@ fn is_unresponsive(evidence: &BrokerEvidence) -> bool {
         && evidence.catch_up.state.is_lagging()
 }
 
-/// A broker that was away and has fetched only one record may still be starting. The second record
-/// tells.
+/// Returns whether the nodes cannot reach the broker although it follows the metadata log.
+///
+/// A broker that was fenced or has lagged may be starting instead. So it must have fetched two
+/// metadata records in time: from then on, [`is_recovering`] recognizes a start.
 fn is_client_listener_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
         && evidence.is_caught_up
         && !(evidence.was_fenced_or_lagging() && evidence.catch_up.caught_up_records < 2)
 }
 
-/// The broker responds, but does not follow the metadata log.
+/// Returns whether the broker responds to the nodes, but is far behind in the metadata log.
 fn is_metadata_lagging(evidence: &BrokerEvidence) -> bool {
-    // Kafka fences such a broker after its session timeout. A broker that is starting does not
-    // respond yet.
+    // `Fenced` counts too, because Kafka fences a broker that is cut off from the controllers after
+    // its session timeout. A broker that is starting is fenced as well, but does not respond yet.
     let registered = matches!(
         evidence.broker_state,
         BrokerState::Active | BrokerState::Fenced | BrokerState::Unknown
@@ -221,8 +238,9 @@ fn has_conflicting_views(evidence: &BrokerEvidence) -> bool {
         && evidence.votes.unreachable_for >= INCONCLUSIVE_AFTER
 }
 
-/// Some nodes see the broker as unreachable, and no other rule has matched in time. Or a majority
-/// cannot judge the broker, because the nodes cannot observe it or are in poor health.
+/// Returns whether the nodes cannot judge the broker. Either a node has seen it as unreachable for
+/// [`INCONCLUSIVE_AFTER`], and no earlier rule matches. Or a majority has no vote, because these
+/// nodes cannot observe the broker or are in poor health themselves.
 fn is_unknown(evidence: &BrokerEvidence) -> bool {
     let unreachable_for_long =
         evidence.votes.unreachable > 0 && evidence.votes.unreachable_for >= INCONCLUSIVE_AFTER;
@@ -231,25 +249,32 @@ fn is_unknown(evidence: &BrokerEvidence) -> bool {
 }
 
 impl BrokerEvidence {
-    /// If connections are refused, the metadata must be new enough to show a controlled shutdown.
+    /// Returns whether a majority of the nodes cannot reach the broker, and no node contradicts. If
+    /// the broker refuses connections, the metadata must also be new enough to show a controlled
+    /// shutdown.
     ///
     /// Metadata from before the refusals can show a broker as a leader although it has handed over
-    /// its partitions. Tanist would then plan a failover for an ordinary restart. It waits for
-    /// newer metadata, but only until [`INCONCLUSIVE_AFTER`], so that a crash is still handled. A
-    /// needless plan skips the partitions that have moved, because the actuator reads them again.
+    /// its partitions. Tanist would then plan a failover for an ordinary restart. So it waits for
+    /// newer metadata, but only for [`INCONCLUSIVE_AFTER`], so that a crash is still handled. If
+    /// that gives a needless plan, the partitions that have moved are skipped, because Tanist reads
+    /// them again before it sends a step.
     fn confirmed_unreachable(&self) -> bool {
         self.votes.confirmed_unreachable()
             && (!self.votes.mostly_refused() || self.is_metadata_recent)
     }
 
-    /// Whether the broker was fenced, or lagged at any time since it became unreachable.
+    /// Returns whether the broker is fenced, or has lagged in the metadata log at any time since it
+    /// became unreachable.
     fn was_fenced_or_lagging(&self) -> bool {
         self.broker_state == BrokerState::Fenced || self.catch_up.lagged_since_unreachable
     }
 
+    /// Returns whether the broker lacks at least [`LAG_RECORDS_MIN`] records of the metadata log,
+    /// or is missing from the `DescribeQuorum` response.
     fn is_far_behind(&self) -> bool {
-        // An election writes many records at once, and a busy broker lacks them for a moment. That
-        // must not turn a proxy with an old target into a crash.
+        // If connections are accepted and then closed, the broker may run behind a proxy that
+        // points to an old address. A short lag must not make that broker look crashed: an election
+        // writes many metadata records at once, and a busy broker lacks them for a moment.
         if self.votes.needs_second_sign() && self.stalled_for < REPLICATED_WITHIN {
             return false;
         }
@@ -261,8 +286,8 @@ impl BrokerEvidence {
         }
     }
 
-    /// Whether an unreachable broker runs, and has had time to open its client ports since Kafka
-    /// has unfenced it.
+    /// Returns whether an unreachable broker has finished its start: it is active, follows the
+    /// metadata log, and has had time to open its client ports since Kafka unfenced it.
     fn has_started(&self) -> bool {
         self.broker_state == BrokerState::Active
             && !self.is_just_unfenced
@@ -271,10 +296,12 @@ impl BrokerEvidence {
             && self.votes.unreachable_for >= FENCED_WITHIN
     }
 
-    /// Whether Kafka has unfenced a follower while it refused connections.
+    /// Returns whether a broker that still refuses connections has just restarted: Kafka has
+    /// unfenced it, and it is in ISRs again but leads nothing.
     ///
-    /// A broker with late metadata still shows a dead one as active after another has shown its fence.
-    /// So the metadata log must show life too.
+    /// Late metadata can look like an unfencing: one broker reports a dead broker as fenced, and
+    /// then another still reports it as active. So the broker must also not be far behind in the
+    /// metadata log.
     fn has_just_restarted(&self) -> bool {
         self.confirmed_refused()
             && !self.is_far_behind()
@@ -284,7 +311,9 @@ impl BrokerEvidence {
             && self.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN
     }
 
-    /// Each node has judged the evidence of a gray failure itself (`tracker/gray_failures`). A
+    /// Returns whether a majority of the nodes sees this kind of gray failure on an active broker.
+    ///
+    /// Each node has judged the evidence itself (`tracker/gray_failures` in the crate `observe`). A
     /// broker that Kafka has fenced leads nothing and is in no ISR, so it needs no failover.
     fn shows(&self, kind: FindingKind) -> bool {
         self.gray_failure.is_some_and(|(seen, _)| seen == kind)
@@ -298,9 +327,9 @@ impl BrokerEvidence {
 
 /// Returns a finding for each broker that has a problem, in the order of broker IDs.
 ///
-/// It examines the brokers in the metadata, and those with an open outage. The evidence is the
-/// nodes' votes, the broker's progress in the metadata log, and its leaderships and ISRs. A node
-/// has no vote if its report is older than `report_age_max`, or if it is in poor health.
+/// The function examines the brokers in the metadata, and those with an open outage. The evidence
+/// is the nodes' votes, the broker's progress in the metadata log, and its leaderships and ISRs. A
+/// node has no vote if its report is older than `report_age_max`, or if the node is in poor health.
 ///
 /// A finding is not always a failure: it can also say that a broker has shut down or is starting,
 /// or that the nodes disagree. A broker with an open outage keeps a finding until a majority sees
@@ -312,7 +341,8 @@ pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
     ClusterHealth::judge(snapshot, policy).findings()
 }
 
-/// Returns the partitions whose ISR is only this leader, although other replicas run.
+/// Returns the partitions that `leader` leads as the only member of the ISR, although at least two
+/// of their replicas are on active brokers.
 pub fn led_alone(
     leader: BrokerId,
     metadata: &ClusterMetadata,
@@ -326,13 +356,15 @@ pub fn led_alone(
     })
 }
 
-/// Returns `true` if the broker of an outage fails for a new reason.
+/// Returns `true` if a broker that already has a recorded outage now has a new failure.
 ///
-/// Either it has responded in between, or its process has started or ended while the nodes could
-/// not reach it. A new failure gets new attempts (decision 6), and Tanist may take the broker out
-/// of the ISRs again (decision 3). If the old failure counted as new, these limits would never stop
-/// Tanist. So a response counts only if its request was sent more than `WORKED_AGAIN_MIN` after the
-/// failure.
+/// Either the broker has responded in between, or its process has started or ended while the nodes
+/// could not reach it.
+///
+/// Tanist limits what it does for one failure: it stops after three failed plans (decision 6), and
+/// takes the broker out of the ISRs only once (decision 3). A new failure resets both limits. If
+/// the old failure counted as new, they would never stop Tanist. So a response counts only if its
+/// request was sent more than `WORKED_AGAIN_MIN` after the failure.
 fn has_failed_again(
     broker: BrokerId,
     evidence: &BrokerEvidence,
@@ -345,14 +377,16 @@ fn has_failed_again(
 
     let failed_ago = snapshot.taken_at.since(outage.failed_at);
 
-    // Before the first plan, the outage just gets another name.
+    // A gray failure is new if its signs began well after the recorded failure, and that failure
+    // has had a plan. Before the first plan, the outage only gets another kind of finding.
     if let Some((kind, lasts)) = evidence.gray_failure {
         let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < failed_ago;
         return outage.has_had_plan() && is_new && evidence.shows(kind);
     }
 
-    // A broker whose disk hangs soon stops responding, too. That is the same failure, unless
-    // partitions wait for it again.
+    // The outage began as a gray failure, and the broker may be unreachable by now. A broker whose
+    // disk hangs soon stops responding, so this is the same failure. It counts as new only if the
+    // broker leads partitions or shares ISRs although the outage has had a plan.
     if outage.cause.is_gray() {
         let is_needed = evidence.load.partitions_led > 0 || evidence.load.shared_isrs > 0;
         return outage.has_had_plan() && is_needed && evidence.confirmed_unreachable();
@@ -370,7 +404,8 @@ fn has_failed_again(
         FindingKind::BrokerCrashed
         | FindingKind::BrokerShutDown
         | FindingKind::BrokerRecovering => runs_without_clients,
-        // If only its disk hangs, a silent broker follows the metadata log too.
+        // A broker whose disk hangs can be silent and still follow the metadata log. So only
+        // refused connections count as a sign of a new process here.
         FindingKind::BrokerUnresponsive => runs_without_clients && evidence.votes.mostly_refused(),
         FindingKind::ClientListenerUnreachable => evidence.is_far_behind(),
         _ => false,
@@ -379,8 +414,8 @@ fn has_failed_again(
     (has_responded || has_changed) && evidence.votes.confirmed_unreachable()
 }
 
-/// Returns what is wrong with the broker of an outage now. The outage itself keeps the name of
-/// the failure that began it.
+/// Returns the kind of failure to show to people for a broker with an outage. The outage keeps its
+/// `recorded` kind, but what is wrong with the broker may have changed since.
 pub fn current_kind(
     broker: BrokerId,
     recorded: FindingKind,
@@ -388,7 +423,8 @@ pub fn current_kind(
     snapshot: &Snapshot,
 ) -> FindingKind {
     let Some(finding) = &health.finding else {
-        // After stuck writes, the suspicion would name a cause that Tanist has never found.
+        // A suspected broker has no finding, but its followers may still be cut off from it. Do not
+        // say so after `WritesStuck`, because Tanist never found the cause of those stuck writes.
         if snapshot.may_lead(broker).is_suspected() && recorded != FindingKind::WritesStuck {
             return FindingKind::FollowersCutOff;
         }
@@ -399,7 +435,8 @@ pub fn current_kind(
     match finding.kind {
         FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => finding.kind,
         kind if kind.is_gray() => kind,
-        // A process that has ended refuses connections. This one runs again, and may only be slow.
+        // After a crash, connections are refused. If they only time out now, the process runs
+        // again, and may only be slow.
         FindingKind::BrokerCrashed
             if any_node_sees(finding, Reachability::TimedOut)
                 && !any_node_sees(finding, Reachability::Refused)
@@ -484,11 +521,13 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
     }
 }
 
-/// Returns the name of the finding.
+/// Returns the kind of a broker's finding, from the rules and from its recorded outage. `None` if
+/// the broker gets no finding.
 ///
-/// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless
-/// more becomes known. After Tanist has taken a broker out of every ISR, this must not look like a
-/// controlled shutdown.
+/// During an outage, the kind stays the same until the broker is healthy or [fails
+/// again](has_failed_again), unless the evidence becomes more precise. For example, a failed broker
+/// that Tanist has taken out of every ISR must not look as if it had completed a controlled
+/// shutdown.
 fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Option<FindingKind> {
     let can_be_shut_down = may_be_shutdown(outage, evidence);
     let found = FINDING_RULES
@@ -500,14 +539,17 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
         return found;
     };
 
-    // Its logs stand still after the failover in any case, and a node that has restarted has never
-    // seen them grow.
+    // A stalled disk keeps its diagnosis while the broker lags in the metadata log. The nodes
+    // recognize a stalled disk by busy partition logs that stop growing, and that sign gets lost:
+    // these logs stand still after the failover in any case, and a Tanist node that has restarted
+    // has never seen them grow.
     if found == Some(FindingKind::MetadataLagging) && outage.cause == FindingKind::DiskStalled {
         return Some(FindingKind::DiskStalled);
     }
 
-    // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it
-    // no longer lags.
+    // A broker that a majority reaches is judged by the rules alone. The exception is a broker that
+    // has lagged in the metadata log and is fenced: it is not healthy until Kafka has unfenced it,
+    // even if it no longer lags.
     let is_still_fenced = outage.cause == FindingKind::MetadataLagging
         && evidence.broker_state == BrokerState::Fenced;
     if evidence.votes.is_reachable_for_majority() && !is_still_fenced {
@@ -516,18 +558,21 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
 
     match (outage.cause, found) {
         (_, Some(FindingKind::BrokerRecovering)) => found,
-        // Older metadata may still list the broker in ISRs. After a controlled shutdown, it cannot
-        // rejoin one before it restarts.
+        // A controlled shutdown does not turn into a failure. Older metadata may still list the
+        // broker in ISRs, but it cannot have rejoined one before it restarts.
         (
             FindingKind::BrokerShutDown,
             Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive),
         ) => Some(outage.cause),
+        // Kafka does not fence a crashed broker this soon. So a broker that has already left all
+        // ISRs was shut down, and only old metadata made it look crashed.
         (FindingKind::BrokerCrashed, Some(FindingKind::BrokerShutDown))
             if evidence.votes.unreachable_for < KAFKA_FENCE_DELAY_MIN =>
         {
             found
         }
-        // A new process can be back in the ISRs before a node has tried to connect again.
+        // A restarted broker can be back in the ISRs before a node has tried to connect again. It
+        // then seems to refuse connections, but it is starting.
         (
             FindingKind::BrokerCrashed
             | FindingKind::BrokerUnresponsive
@@ -535,19 +580,22 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
             _,
         ) if evidence.has_just_restarted() => Some(FindingKind::BrokerRecovering),
         (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(outage.cause),
-        // A broker that is starting is in no ISR either, and can be late with a metadata record.
+        // A starting broker that is late with one metadata record matches the rule for a shutdown,
+        // because it is in no ISR yet. It counts as starting until it is far behind.
         (FindingKind::BrokerRecovering, Some(FindingKind::BrokerShutDown))
             if !evidence.is_far_behind() =>
         {
             Some(outage.cause)
         }
-        // A short pause also makes a broker miss a metadata record.
+        // A broker that only clients could not reach counts as crashed or frozen only when it is
+        // far behind in the metadata log. A short pause also makes it miss a record.
         (
             FindingKind::ClientListenerUnreachable,
             Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive),
         ) if evidence.is_far_behind() => found,
         (FindingKind::ClientListenerUnreachable, _) => Some(outage.cause),
-        // Less is known than before, which says nothing new about the broker.
+        // The nodes disagree, cannot judge the broker, or no rule matches. None of that is news
+        // about the broker, so the outage keeps its kind.
         (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => {
             Some(outage.cause)
         }
@@ -555,10 +603,11 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
     }
 }
 
-/// Returns whether a broker that is in no ISR can have left them by a controlled shutdown.
+/// Returns whether a broker's absence from all ISRs may be read as a controlled shutdown.
 ///
-/// Kafka fences a dead broker after a while, which removes it from all ISRs too. That can happen
-/// before the nodes judge it, for example while they abstain or during a maintenance.
+/// A failed broker leaves the ISRs too: Tanist's own plan takes it out, or Kafka fences it after a
+/// while. Kafka can do so before the nodes judge the broker, for example while they abstain or
+/// during a maintenance.
 fn may_be_shutdown(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> bool {
     if outage.is_some_and(BrokerOutage::has_had_plan) {
         return false;

@@ -1,5 +1,9 @@
-//! Planning: turns a finding into the steps that restore service. The guard decides whether the
-//! plan may run.
+//! Planning: turns a finding, the diagnosis of one broker, into the steps that restore service.
+//!
+//! On the path of a crash, [`plan_for`] gets the finding from `detect.rs`. It lets `score.rs` rank
+//! the new leaders, and plans to take the failed broker out of the ISRs wherever that is safe.
+//! Next, `guard.rs` decides whether the plan may run. The plans that move leadership back start
+//! here too.
 
 mod busiest;
 mod choose;
@@ -38,6 +42,9 @@ use tanist_model::failover::snapshot::{BrokerLoad, MissingData, Snapshot};
 use tanist_model::kafka::metadata::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
+///
+/// The plan is usually a failover. If no partition can be moved, it can instead unregister the
+/// broker, or isolate a hung broker with the operator's `isolate.command`.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
     let draft = PlanBuilder {
         finding,
@@ -47,8 +54,9 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     };
     let failover = plan_failover(&draft);
 
-    // New leaders come first, because the clients need them after the isolation. But a restart is
-    // more likely to heal a hung broker than its unregistration.
+    // A failover that moves partitions comes before an isolation, because the clients that the
+    // isolation frees need new leaders. But an isolation comes before a plan that unregisters the
+    // broker, because a restart is more likely to heal a hung broker.
     let moves_partitions = failover
         .as_ref()
         .is_ok_and(|plan| plan.risk <= Risk::Reversible);
@@ -73,7 +81,8 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     ))
 }
 
-/// Returns one plan for brokers that have failed together (`together.rs`).
+/// Returns one plan for several brokers that have failed together (`together.rs`). `None` if there
+/// is no such plan, or if it could not be undone in seconds.
 pub(super) fn plan_for_several(
     finding: &Finding,
     others: &[Finding],
@@ -93,7 +102,8 @@ pub(super) fn plan_for_several(
     plan.ok().filter(|plan| plan.risk <= Risk::Reversible)
 }
 
-/// Returns the partitions that get no new leader for this finding until their throttle is lifted.
+/// Returns the partitions for which the failover of this finding elects no new leader, because a
+/// follower's replication throttle is used up. Writes would stop after an election.
 pub fn held_by_throttle(
     finding: &Finding,
     snapshot: &Snapshot,
@@ -113,14 +123,17 @@ pub fn held_by_throttle(
     choose_leaders(&draft.failed(), &BTreeSet::new(), finding, snapshot, policy).throttled
 }
 
-/// What a failover does with a broker.
+/// What a failover does with the failed broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailoverKind {
+    /// The broker leaves the ISRs, so that `acks=all` writes do not wait for it. Other replicas
+    /// take over the partitions that it leads, unless it is only a slow follower.
     RemoveFromIsr,
-    /// Other brokers lead, and it stays in the ISRs.
+    /// Other replicas take over the partitions that the broker leads, and it stays in the ISRs.
     Elect,
 }
 
+/// Returns the failover that this kind of finding needs, or `None` if it needs none.
 pub fn failover_kind(kind: FindingKind) -> Option<FailoverKind> {
     match kind {
         // The broker may still be alive. Tanist does not wait to find out, because writes with
@@ -131,10 +144,11 @@ pub fn failover_kind(kind: FindingKind) -> Option<FailoverKind> {
         | FindingKind::BrokerUnresponsive
         | FindingKind::DiskStalled
         | FindingKind::SlowFollower => Some(FailoverKind::RemoveFromIsr),
-        // These brokers can go on as followers. A leader without followers must not get a fast
-        // failover: Kafka is about to take its followers out of the ISR, and a request that arrives
-        // after that can cost a replica (decision 4). If an election comes too late, Kafka only
-        // refuses it.
+        // These brokers can go on as followers, so an election is enough. A leader whose followers
+        // do not fetch must not get a fast failover, the reassignment that takes it out of the
+        // ISRs. Kafka is about to take those followers out of the ISR, and a reassignment that
+        // arrives after that can cost a replica (decision 4). If an election comes too late, Kafka
+        // only refuses it.
         FindingKind::ClientListenerUnreachable
         | FindingKind::WritesStuck
         | FindingKind::FollowersCutOff => Some(FailoverKind::Elect),
@@ -171,15 +185,19 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
     }
 }
 
-/// Takes a broker out of the ISRs, unless it has returned to them after an earlier plan.
+/// Plans to take the failed broker out of the ISRs.
+///
+/// If the broker has rejoined ISRs from which an earlier plan took it, and has not failed anew, it
+/// may stay there as a follower. If it is unresponsive and leads nothing, the plan unregisters it
+/// instead.
 fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPlan> {
     let finding = draft.finding;
     let removal = draft.remove_from_isr(&PartitionSet::default())?;
 
-    // A broker that returns to an ISR still replicates. Each further removal would pause writes
-    // again, so Tanist takes it out only once for each failure (decision 3). Only partitions of
-    // earlier plans show a return: the broker has never left the ISR of a partition that these
-    // plans had to leave out.
+    // A broker that has rejoined an ISR still replicates. Each further removal would pause writes
+    // again, so Tanist takes it out only once for each failure (decision 3). Only the partitions
+    // from whose ISR an earlier plan removed the broker can show that it has rejoined. In the
+    // partitions that those plans had to leave out, it has never left the ISR.
     let Some(outage) = draft.snapshot.outage(finding.broker) else {
         return Ok(removal);
     };
@@ -190,15 +208,17 @@ fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPla
         return Ok(removal);
     }
 
-    // The broker may still lead partitions for which it is the right leader, or the only one. They
-    // are no reason for another plan, unless the alternative is to unregister their leader.
+    // The broker has rejoined, so only the partitions that it leads can justify another plan, and
+    // only if one of them gets a new leader. For an unresponsive broker, any partition that it
+    // leads counts. Otherwise the code below would unregister that partition's leader.
     let needs_leaders = if finding.kind == FindingKind::BrokerUnresponsive {
         load.partitions_led > 0
     } else {
         removal.choices.iter().any(|choice| choice.chosen.is_some())
     };
     if needs_leaders {
-        // After a new failure, the snapshot still has the outage before it.
+        // If the broker has failed anew, the snapshot still holds its previous outage. The removals
+        // of that outage do not limit the plan for the new failure.
         if BrokerHealth::judge(finding.broker, draft.snapshot, draft.policy).has_failed_again {
             return Ok(removal);
         }
@@ -206,9 +226,9 @@ fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPla
     }
 
     match finding.kind {
-        // Its disk hangs, but it still fetches the metadata log, so Kafka never removes it.
+        // The broker's disk hangs, but it still fetches the metadata log, so Kafka never fences it.
         FindingKind::BrokerUnresponsive => Ok(draft.unregister()),
-        // It is alive: only its clients cannot reach it, or it has just restarted.
+        // The broker is alive: only its clients cannot reach it, or it has just restarted.
         _ => Err(NoPlan::NothingAffected),
     }
 }
@@ -234,21 +254,28 @@ impl<'a> PlanBuilder<'a> {
         self.findings().map(|finding| finding.broker).collect()
     }
 
-    /// A broker that only fails to fetch from others can still lead.
+    /// Returns whether the broker goes on leading its partitions. A slow follower does, because it
+    /// only fails to fetch from other leaders.
     fn keeps_leadership(&self) -> bool {
         self.finding.kind == FindingKind::SlowFollower
     }
 
+    /// Returns the partitions that a large failover leaves alone for now, because the failed
+    /// brokers may only be pausing.
     fn left_during_pause(&self, kind: FailoverKind) -> BTreeSet<PartitionId> {
         busiest::left_during_pause(&self.failed(), kind, self.snapshot, self.policy)
     }
 
-    /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads.
-    /// Where the removal could cost more than one replica, this only elects a leader.
+    /// Plans to remove the failed brokers from the ISRs, and to elect new leaders for the
+    /// partitions that they lead. Where the removal is not safe, for example because it could cost
+    /// more than one replica, the plan at most elects a leader.
     ///
     /// Partitions that only get an election serve reads and `acks=1` writes again. Their `acks=all`
     /// writes wait until Kafka shrinks the ISR, as they would without Tanist (decision 4). The plan
-    /// lists them in `left_in_isr`, with the reasons. The broker stays a follower of `spared`.
+    /// lists them in `left_in_isr`, with the reasons.
+    ///
+    /// In the partitions of `spared`, the finding's broker stays in the ISR unless it is their
+    /// leader.
     fn remove_from_isr(&self, spared: &PartitionSet) -> Result<Plan, NoPlan> {
         let broker = self.broker();
         let snapshot = self.snapshot;
@@ -260,9 +287,12 @@ impl<'a> PlanBuilder<'a> {
             choose_leaders(&self.failed(), &left, self.finding, snapshot, self.policy)
         };
 
-        // The cause is known in a moment if connections are refused, or the broker still follows the
-        // metadata log. After a crash, one plan for all partitions is faster than two. If only
-        // clients have lost the broker, a removal would pause writes for the lag.
+        // Some partitions cannot get a new leader yet, because their followers may lack too many
+        // records of a leader that may still run. Postpone the whole plan if the cause of the
+        // failure will be known in a moment: connections are refused, or the broker does not lag in
+        // the metadata log. After a crash, one plan for all partitions is faster than two. If only
+        // clients have lost the broker, it would rejoin the ISRs at once, and its removal would
+        // only have paused writes until the lagging followers have fetched.
         if self.finding.kind == FindingKind::LeaderUnreachable
             && !chosen.missing_records_unknown.is_empty()
             && (count_votes(broker, snapshot, self.policy).mostly_refused()
@@ -327,8 +357,9 @@ impl<'a> PlanBuilder<'a> {
         })
     }
 
-    /// Orders the steps of a removal: first the `busiest` partitions, then the others, and last the
-    /// reorders that make the leaders the preferred ones.
+    /// Builds the steps that take the failed brokers out of the ISRs. The `busiest` partitions come
+    /// first, and then the others. The last steps reorder the replica lists in which the leader is
+    /// not yet first, or Kafka would soon elect the preferred replica instead.
     fn removal_steps(
         &self,
         removals: &[Removal<'_>],
@@ -337,8 +368,8 @@ impl<'a> PlanBuilder<'a> {
     ) -> StepBuilder {
         let mut steps = self.steps();
         for is_busy in [true, false] {
-            // Each broker has steps of its own, because each step checks that its broker still
-            // fails.
+            // Each failed broker gets separate steps, because a step's precondition is that its own
+            // broker still fails.
             for finding in self.findings() {
                 let broker = finding.broker;
                 let preconditions = move_preconditions(finding);
@@ -376,8 +407,11 @@ impl<'a> PlanBuilder<'a> {
         steps
     }
 
-    /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it
-    /// still replicates.
+    /// Plans new leaders for the partitions that the failed brokers lead. These brokers stay in the
+    /// ISRs, because they still replicate.
+    ///
+    /// If no partition can get a new leader, but a live ELR member could lead, the plan may
+    /// unregister the broker instead.
     fn elect(&self) -> Result<Plan, NoPlan> {
         let left = self.left_during_pause(FailoverKind::Elect);
         let chosen = choose_leaders(
@@ -392,7 +426,8 @@ impl<'a> PlanBuilder<'a> {
             .iter()
             .filter_map(|target| self.partition_move(target))
             .collect();
-        // The other nodes can see a stuck partition some seconds before this one.
+        // No partition needs a new leader in this snapshot. That can happen despite a finding: the
+        // other nodes can see a stuck partition some seconds before the trio leader does.
         if chosen.choices.is_empty() {
             return Err(NoPlan::NothingAffected);
         }
@@ -425,13 +460,14 @@ impl<'a> PlanBuilder<'a> {
         Ok(self.build(steps, &chosen, &changed))
     }
 
-    /// Unregisters a live broker that is alone in the ISR of its partitions, or that returns to the
-    /// ISRs although its disk hangs. Where it was alone, Kafka then elects leaders from the ELR.
+    /// Plans to unregister a live broker that is alone in the ISR of its partitions, or that
+    /// rejoins the ISRs although its disk hangs. Where it was alone, Kafka then elects leaders from
+    /// the ELR.
     ///
     /// Kafka does not check whether the broker has recovered, and an unregistered broker must be
     /// restarted. Its partitions can also fall below `min.insync.replicas` (invariant 8). So this
-    /// plan needs an approval in every mode, and the actuator first checks that the broker still
-    /// does not respond.
+    /// plan needs an approval in every mode. Just before Tanist sends the request, it checks that
+    /// the broker still does not respond.
     fn unregister(&self) -> Plan {
         let broker = self.broker();
         let preconditions = vec![Precondition::StillUnreachable(broker)];
@@ -444,7 +480,8 @@ impl<'a> PlanBuilder<'a> {
         self.build(steps, &LeaderChoices::default(), &BTreeSet::new())
     }
 
-    /// Returns `true` if a live ELR member could lead after the broker is unregistered.
+    /// Returns `true` if a partition that the failed broker leads has another live broker among its
+    /// eligible leader replicas (ELR). Kafka could elect that one after an unregistration.
     fn has_live_elr_member(&self) -> bool {
         led_by(self.broker(), self.snapshot)
             .flat_map(|(_, partition)| &partition.elr)
@@ -461,7 +498,10 @@ impl<'a> PlanBuilder<'a> {
         partition.reassigning || self.snapshot.reassigning.contains(id)
     }
 
-    /// Returns `None` if the partition needs a reorder that Kafka would refuse.
+    /// Returns the replica order and the election that give a partition its chosen leader.
+    ///
+    /// Returns `None` if the replicas must be reordered, and Kafka would refuse that reassignment
+    /// because one of them is on an unregistered or cordoned broker.
     fn partition_move<'c>(&self, target: &'c Target<'a>) -> Option<PartitionMove<'c>> {
         let is_ordered = target.partition.replicas.first() == Some(&target.leader);
         if !is_ordered && !kafka_accepts(&target.partition.replicas, self.snapshot) {
@@ -492,8 +532,9 @@ impl<'a> PlanBuilder<'a> {
         let failed = self.failed();
         let partitions = &self.snapshot.metadata.partitions;
 
-        // The replicas of a partition that is being reassigned are only temporary, so they must
-        // never be restored.
+        // The plan's undo keeps the current replica order of these partitions, for the failback. A
+        // partition that is being reassigned is left out unless the plan changes it: its replica
+        // list is only temporary, and must not be restored.
         let affected = partitions.iter().filter(|(id, partition)| {
             let loses_leader = partition
                 .leader
@@ -550,6 +591,7 @@ fn still_failing(&Finding { kind, broker, .. }: &Finding) -> Precondition {
     }
 }
 
+/// Returns the reason why a failover can give no partition a new leader.
 fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPlan {
     let mut replicas = chosen
         .targets
@@ -578,7 +620,8 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
         );
     }
 
-    // This wait lasts until a person acts, so other reasons must not hide it.
+    // Report a used-up replication throttle even if it holds back only some of the partitions. That
+    // wait lasts until a person acts, so other reasons must not hide it.
     if !chosen.throttled.is_empty() {
         let waiting = chosen.throttled.iter().copied().collect();
         return NoPlan::ElectionPostponed(Ineligible::FollowerThrottled, waiting);
@@ -596,10 +639,10 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
     )
 }
 
-/// Returns a plan that restores the original replica order of an incident after `broker` has
-/// recovered, in batches.
+/// Returns the plan for a failback: after `broker` has recovered, it restores in batches the
+/// replica orders from before the incident's failover.
 ///
-/// Returns [`NoPlan::NothingToRestore`] if the order is already right, and
+/// Returns [`NoPlan::NothingToRestore`] if the orders are already right, and
 /// [`NoPlan::NotReadyToRestore`] if partitions must still wait.
 pub fn plan_failback(
     broker: BrokerId,
@@ -636,8 +679,9 @@ pub fn plan_undo(
     )
 }
 
-/// Returns a plan that moves leadership to the first replicas of `orders`, which have the same
-/// replicas as now. Returns the same errors as [`plan_failback`].
+/// Returns a plan that gives partitions the replica lists in `orders`, and elects the first replica
+/// of each. Each list must contain the same brokers as the partition has now. Returns the same
+/// errors as [`plan_failback`].
 pub fn plan_leader_moves(
     origin: Origin,
     orders: &[OriginalAssignment],

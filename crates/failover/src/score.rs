@@ -1,9 +1,13 @@
-//! Scores the replicas of a partition as its next leader.
+//! Scores the replicas of a partition as candidates for its next leader.
 //!
-//! Each hard rule that a replica breaks has a name. For all others, the score keeps every part, and
-//! [`Score::key`] says in which order the parts count. The load grows with each assigned partition,
-//! so that the partitions spread over the brokers. Parts are rounded down, so that noise changes no
-//! choice and equal scores share space in the audit record.
+//! On the path of a crash, the planner (`plan/choose.rs`) calls this for each partition of the
+//! failed broker, with the followers' log end offsets. It takes the candidate with the lowest
+//! score, and the finished plan goes to the guard.
+//!
+//! A replica that breaks a hard rule, such as being in the ISR, gets an [`Ineligible`] reason
+//! instead of a score. A score keeps all its parts, and [`Score::key`] says in which order they
+//! count. A broker's load grows with each partition that the plan gives it, so the partitions
+//! spread over the brokers.
 
 mod lag;
 
@@ -29,7 +33,8 @@ use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{BrokerState, Partition, PartitionSet};
 
-/// Scores candidates, and counts the partitions that the plan has assigned to each broker so far.
+/// Scores the candidates for the partitions of one plan. It counts the partitions that the plan has
+/// given to each broker so far, so that later partitions go to less loaded brokers.
 #[derive(Debug, Clone)]
 pub struct LeaderScorer<'a> {
     snapshot: &'a Snapshot,
@@ -39,32 +44,38 @@ pub struct LeaderScorer<'a> {
     leaders_by_rack: BTreeMap<Rack, u64>,
     even_share: EvenShare,
     is_metadata_stale: bool,
-    /// Whether the failed brokers respond, so that their stuck partitions are freshly read.
+    /// Whether all failed brokers are leaders that respond, but whose followers do not fetch. The
+    /// readings of their stuck partitions are then fresh. A stuck partition that needs an election
+    /// may only go to a follower whose election ends the wait.
     remedies_stuck_partitions: bool,
 }
 
-/// A broker that has paused only once competes with the others after it has been healthy for this
-/// long. Otherwise two short pauses would leave all partitions with one of three brokers.
+/// A broker that has paused only once no longer counts as recently failed after it has been healthy
+/// for this long. Otherwise, short pauses of two brokers would leave all partitions with the third.
 const PAUSE_FORGIVEN_AFTER: Duration = Duration::from_secs(30);
 
-/// A second outage within this time shows that a broker keeps failing.
+/// A broker with two outages within this time counts as one that keeps failing, so its last pause
+/// is not forgiven early.
 const FAILS_AGAIN_WITHIN: Duration = Duration::from_hours(1);
 
-/// How far above an even share a broker gets the worst load score.
+/// The load part of a score reaches 1000 when a broker is this far above an even share of the load.
+/// 500 permille is one and a half shares. The rack part uses the same scale.
 const LOAD_EXCESS_MAX_PERMILLE: u64 = 500;
 
-/// What the failed broker's rack adds to the rack part of a score. With the default weights, that
-/// decides between brokers with a similar load, and one that leads 10 % too much outweighs it.
+/// The penalty that a candidate in the failed broker's rack gets on the rack part of its score.
+/// With the default weights, the penalty decides between brokers with a similar load. Leading 10 %
+/// more than an even share outweighs it.
 const FAILED_RACK_PERMILLE: u32 = 200;
 
-/// Parts are rounded down to a multiple of this.
+/// The parts of a score are rounded down to a multiple of this value. Small differences then change
+/// no choice, and partitions with equal scores share one entry in the audit record.
 const ROUNDING_PERMILLE: u32 = 100;
 
-/// If an even share of incoming bytes is below this, the cluster is quiet and the difference does
-/// not matter.
+/// An even share of incoming bytes counts as at least this rate. In a quieter cluster, differences
+/// in traffic are too small to matter for the choice of a leader.
 const QUIET_BYTES_PER_S: u64 = 1 << 20;
 
-/// The load that comes with leading a partition. 0 if unknown.
+/// The load that a broker takes on when it leads one partition. An unknown rate is 0.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PartitionLoad {
     pub records_per_s: u64,
@@ -73,14 +84,17 @@ pub struct PartitionLoad {
     pub coordinators: u64,
 }
 
-/// The replicas of one partition as its next leader.
+/// The result of scoring all replicas of one partition as its next leader.
 #[derive(Debug)]
 pub struct ScoredPartition {
-    /// In the order of the replica list. The racks and the numbers of leaders are left out, because
-    /// it takes too long to copy them for each partition.
+    /// One entry for each replica, in the order of the replica list. Their `rack` and
+    /// `partitions_led` are not filled in yet, because that takes too long for each partition.
     pub candidates: Vec<Candidate>,
+    /// Whether the lags come from log end offsets that were read after the failure, or from older
+    /// ones.
     pub log_end_offsets: LogEndOffsetsAge,
-    /// A lag of up to this many records does not count.
+    /// A follower that lags by up to this many records does not count as behind, because healthy
+    /// followers differ by that much.
     pub noise_records: u64,
 }
 
@@ -89,9 +103,11 @@ pub struct ScoredPartition {
 struct BrokerCandidate {
     /// The first hard rule that the broker itself breaks, whatever the partition.
     ineligible: Option<Ineligible>,
-    /// Whether nothing but `detect.healthy_after` keeps it from leading.
+    /// Whether the broker responds again, and is ineligible only because it has not yet done so for
+    /// `detect.healthy_after`.
     is_only_recovering: bool,
-    /// The same rule for a stuck partition that waits for this broker.
+    /// Replaces `ineligible` for a stuck partition whose wait would end if this broker became its
+    /// leader. Such a partition waives two of the rules (see `broker_candidate`).
     ineligible_as_remedy: Option<Ineligible>,
     promotion: Promotion,
     is_slow: bool,
@@ -101,10 +117,12 @@ struct BrokerCandidate {
     health_permille: u32,
     leaders: u64,
     bytes_in: Option<u64>,
+    /// How many partitions of internal topics the broker leads.
     coordinators: u64,
 }
 
-/// An even share of the load for one broker or rack.
+/// The load that each eligible broker would have if the cluster's load were spread evenly.
+/// `per_broker`, `coordinators` and `per_rack` count partition leaders.
 #[derive(Debug, Clone, Default)]
 struct EvenShare {
     per_broker: u64,
@@ -114,7 +132,8 @@ struct EvenShare {
 }
 
 impl<'a> LeaderScorer<'a> {
-    /// The `failed` brokers are all in one rack.
+    /// Prepares the scoring for one plan that replaces the `failed` brokers. They must all be in
+    /// one rack.
     pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
         let metadata = snapshot.metadata.as_ref();
         let failed_rack = failed_rack(&failed, snapshot, policy);
@@ -131,7 +150,8 @@ impl<'a> LeaderScorer<'a> {
 
         let mut leaders_by_rack: BTreeMap<Rack, u64> = BTreeMap::new();
         for (broker, candidate) in &brokers {
-            // The partitions of a failed broker count for the racks to which they are assigned.
+            // A failed broker's partitions do not count for its rack. `assign_leader` adds each of
+            // them to the rack of its new leader.
             if let Some(rack) = &candidate.rack
                 && !failed.contains(broker)
             {
@@ -158,12 +178,13 @@ impl<'a> LeaderScorer<'a> {
     }
 
     /// Returns all replicas of a partition, each with its score or the first hard rule that it
-    /// breaks. `ends` has one entry for each replica, in the order of the replica list.
+    /// breaks. `ends` has the log end offsets of each replica, in the order of the replica list.
     ///
-    /// If a follower has not told its log end offset since the failure, the offsets are some
-    /// seconds old (decision 4). The best score may then go to a replica that no longer has the
-    /// longest log, which can lose more `acks=1` records. Records that were acknowledged with
-    /// `acks=all` are safe, because only in-sync replicas get a score (invariant 7).
+    /// If an eligible follower has not reported its log end offset since the failure, the
+    /// comparison uses offsets that are some seconds old (decision 4). The best score may then go
+    /// to a replica that no longer has the longest log, which can lose more `acks=1` records.
+    /// Records that were acknowledged with `acks=all` are safe, because only in-sync replicas get a
+    /// score (invariant 7).
     pub fn score_partition(
         &self,
         id: &PartitionId,
@@ -173,8 +194,9 @@ impl<'a> LeaderScorer<'a> {
     ) -> ScoredPartition {
         let reassigning = partition.reassigning || self.snapshot.reassigning.contains(id);
 
-        // A replica with a higher epoch has taken part in an election that is missing in this
-        // metadata. That rules out all replicas, or the one that learns of it last would be chosen.
+        // If a replica reports a higher leader epoch than the metadata, there has been an election
+        // that the metadata does not show. Then no replica is eligible. If only that replica were
+        // ruled out, the plan would choose the one that learns of the election last.
         let is_outdated = ends
             .iter()
             .filter_map(|replica| replica.best_known()?.leader_epoch)
@@ -196,10 +218,12 @@ impl<'a> LeaderScorer<'a> {
         self.compare_logs(&results, partition, load.records_per_s)
     }
 
-    /// Adds the lag to each score.
+    /// Compares the log end offsets of a partition's replicas, and adds the lag to each score.
     ///
-    /// People see the distance to the longest surviving log. The choice depends on the distance to
-    /// the longest log that could be chosen instead, or all candidates might count as behind.
+    /// There are two lags. `lag_records_max`, which people see, is the distance to the longest log
+    /// of any surviving in-sync replica. `Score::lag`, which decides, is the distance to the
+    /// longest log among the eligible replicas of the same [standing](Score::standing). Otherwise,
+    /// a longer log that cannot be chosen could make all candidates count as behind.
     fn compare_logs(
         &self,
         results: &[(&ReplicaEnds, Result<Score, Ineligible>)],
@@ -261,7 +285,8 @@ impl<'a> LeaderScorer<'a> {
         }
     }
 
-    /// Adds the load of a partition to its new leader.
+    /// Adds the load of a partition to the broker that the plan has chosen as its leader, and to
+    /// that broker's rack. The scores for the next partitions include it.
     pub fn assign_leader(&mut self, broker: BrokerId, load: PartitionLoad) {
         let Some(candidate) = self.brokers.get_mut(&broker) else {
             return;
@@ -293,7 +318,8 @@ impl<'a> LeaderScorer<'a> {
             .is_some_and(|known| matches!(known.state, BrokerState::Active | BrokerState::Unknown))
     }
 
-    /// Returns the first hard rule that the replica breaks.
+    /// Returns the first hard rule that keeps a replica from leading this partition, or `None` if
+    /// the replica is eligible.
     fn ineligible(
         &self,
         broker: BrokerId,
@@ -313,8 +339,10 @@ impl<'a> LeaderScorer<'a> {
             return Some(Ineligible::NotActive);
         };
 
-        // A broker that has just returned may fail again, but Tanist would see that at once. A
-        // suspected one can block its partitions until a person acts.
+        // If the only other choice is a suspected broker, a broker that has just returned may lead
+        // already. It may fail again, but Tanist would see that at once. A suspected broker, from
+        // which followers may still be unable to fetch, can block its partitions until a person
+        // acts.
         let replaces_suspected =
             candidate.is_only_recovering && self.would_elect_suspected(partition);
         let broken_rule = if !self.remedies_stuck_partitions || !self.snapshot.needs_election(id) {
@@ -340,7 +368,8 @@ impl<'a> LeaderScorer<'a> {
         self.is_metadata_stale.then_some(Ineligible::StaleMetadata)
     }
 
-    /// Returns whether the best of the eligible in-sync brokers is a suspected one.
+    /// Returns whether the partition has eligible brokers in its ISR, and all of them are
+    /// suspected: they have failed as leaders, and nothing has shown since that they are repaired.
     fn would_elect_suspected(&self, partition: &Partition) -> bool {
         let best = partition
             .isr
@@ -355,7 +384,9 @@ impl<'a> LeaderScorer<'a> {
 
     /// Scores an eligible replica, apart from its lag.
     fn score(&self, candidate: &BrokerCandidate, load: PartitionLoad, position: usize) -> Score {
-        // A hot partition takes every candidate far above its share, so this part goes beyond 1000.
+        // The part for incoming bytes is not capped at 1000. A partition with much traffic takes
+        // every candidate far above its share, and should still go to the one with the least
+        // traffic.
         let bytes_in_permille = candidate.bytes_in.map_or(0, |current| {
             unlimited_excess_permille(
                 current.saturating_add(load.bytes_per_s),
@@ -397,11 +428,12 @@ impl<'a> LeaderScorer<'a> {
     }
 }
 
-/// Returns `true` if the replica can lead without data loss.
+/// Returns `true` if the replica has all records that were acknowledged with `acks=all`: it is in
+/// the ISR, or in the ELR if the ISR is empty.
 ///
 /// The replica may have left the ISR since the metadata was read, and may then lack acknowledged
-/// records. So the actuator reads the ISR again just before it sends the request (invariant 7). If
-/// the replica leaves even later, Kafka does not elect it, because a failover is no unclean
+/// records. So Tanist reads the ISR again just before it sends the request (invariant 7). If the
+/// replica leaves even later, Kafka does not elect it, because a failover never requests an unclean
 /// election.
 fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
     partition.isr.contains(&broker) || (partition.isr.is_empty() && partition.elr.contains(&broker))
@@ -412,9 +444,11 @@ pub fn larger_lag(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     Some(one?.max(other?))
 }
 
-/// Returns the weighted average of the parts, or 0 if all weights are 0.
+/// Returns the weighted average of a score's rack, load and health parts, or 0 if all weights are
+/// 0.
 fn weighted(score: &Score, policy: &ScorePolicy) -> u32 {
-    // Load has three measures. Only the worst one counts.
+    // Load is measured in leaders, incoming bytes and leaders of internal topics. Only the worst of
+    // the three counts.
     let load = score
         .load_permille
         .max(score.bytes_in_permille)
@@ -427,7 +461,8 @@ fn weighted(score: &Score, policy: &ScorePolicy) -> u32 {
     sum / weights.max(1)
 }
 
-/// Stops at a million, so that the weighted sum of a score cannot overflow.
+/// Returns `part` in thousandths of `whole`. The result is at most a million, so that the weighted
+/// sum of a score cannot overflow.
 fn permille(part: u64, whole: u64) -> u32 {
     let permille = u128::from(part) * 1000 / u128::from(whole.max(1));
     u32::try_from(permille).unwrap_or(u32::MAX).min(1_000_000)
@@ -437,13 +472,14 @@ fn round_down(part: u32) -> u32 {
     part - part % ROUNDING_PERMILLE
 }
 
-/// Returns by how much `held` exceeds an even share, in permille of the allowed excess.
+/// Returns how far the load `held` is above the even share `even`: 0 at or below that share, 1000
+/// at [`LOAD_EXCESS_MAX_PERMILLE`] above it, and more beyond that.
 fn unlimited_excess_permille(held: u64, even: u64) -> u32 {
     let limit = even.max(1).saturating_mul(LOAD_EXCESS_MAX_PERMILLE) / 1000;
     permille(held.saturating_sub(even), limit)
 }
 
-/// The same, but at most 1000.
+/// Returns [`unlimited_excess_permille`], but at most 1000.
 fn excess_permille(held: u64, even: u64) -> u32 {
     unlimited_excess_permille(held, even).min(1000)
 }
@@ -454,8 +490,8 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
         .filter(|candidate| candidate.ineligible.is_none())
         .collect();
 
-    // Do not count the partitions of the snapshot. An audit record contains only the affected ones,
-    // and a replay would differ.
+    // Take the total from the brokers' loads, and not from the snapshot's partitions. The snapshot
+    // in an audit record contains only the affected partitions, so a replay would get other scores.
     let total: u64 = brokers.values().map(|candidate| candidate.leaders).sum();
     let count = u64::try_from(eligible.len()).unwrap_or(u64::MAX).max(1);
 
@@ -487,10 +523,11 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
     }
 }
 
-/// Returns the rack of the failed brokers, and what it means for a candidate to be in it.
+/// Returns the rack of the failed brokers, and whether that whole rack seems to be failing. `None`
+/// if the rack is unknown.
 ///
-/// The whole rack may be failing if a second broker in it is unreachable. One that Kafka has
-/// already fenced has failed earlier, and is no such sign.
+/// The rack counts as failing if several brokers have failed, or if a second broker in it is
+/// unreachable. A broker that Kafka has already fenced does not count, because it failed earlier.
 fn failed_rack<'a>(
     failed: &BTreeSet<BrokerId>,
     snapshot: &'a Snapshot,
@@ -512,9 +549,11 @@ fn failed_rack<'a>(
     }
 }
 
-/// Returns whether the broker should lead only if the other followers lag.
+/// Returns whether the broker has failed or paused so recently that it may do so again. Among
+/// followers that do not lag, a failover then prefers the others.
 fn has_failed_recently(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    // The cool-down counts from the failover, so it can be over before the broker has restarted.
+    // A crashed broker counts as recently failed until it leads a partition again. Its cool-down is
+    // not enough: that begins with the failover, and can be over before the broker has restarted.
     let leads_nothing = snapshot
         .loads
         .get(&broker)
@@ -532,6 +571,8 @@ fn has_failed_recently(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
         && !has_recovered_from_one_pause(broker, snapshot, policy)
 }
 
+/// Returns whether the broker's only recent failure was one long pause, and it has been healthy for
+/// [`PAUSE_FORGIVEN_AFTER`] since.
 fn has_recovered_from_one_pause(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let outage = snapshot.outage(broker);
     let earlier = snapshot
@@ -540,7 +581,8 @@ fn has_recovered_from_one_pause(broker: BrokerId, snapshot: &Snapshot, policy: &
         .filter(|began| snapshot.taken_at.since(**began) < FAILS_AGAIN_WITHIN);
     let outages = earlier.count() + usize::from(outage.is_some());
 
-    // The nodes forget the pauses of a process when it ends, so this one has not restarted.
+    // The nodes forget a broker's pauses when its process ends. So a broker with a remembered pause
+    // has not restarted since.
     let has_only_paused = votes::long_pauses(broker, snapshot, policy) == 1
         && outage.is_none_or(|outage| outage.cause == FindingKind::BrokerUnresponsive);
     let is_healthy = votes::healthy_for(broker, snapshot)
@@ -571,13 +613,15 @@ fn broker_candidate(
         .copied()
         .unwrap_or(PromotionRule::Neutral);
 
-    // A suspected broker may be the only one left.
+    // A suspected broker has failed as a leader, and may not be repaired. It ranks last instead of
+    // being ruled out here, because it may be the only replica left.
     let is_suspected = snapshot.may_lead(broker).is_suspected();
     let promotion = match configured {
         _ if is_suspected => Promotion::LastResort,
         _ if snapshot.constraints.demoted.contains(&broker) => Promotion::PreferNot,
         PromotionRule::PreferNot | PromotionRule::Never => Promotion::PreferNot,
-        // A person's preference is not meant for a broker that has just failed.
+        // An operator's `prefer` in `score.promotion` does not apply to a broker that has just
+        // failed.
         PromotionRule::Prefer if !has_failed_recently => Promotion::Prefer,
         PromotionRule::Prefer | PromotionRule::Neutral => Promotion::Neutral,
     };
@@ -588,10 +632,13 @@ fn broker_candidate(
         && votes::count_votes(broker, snapshot, policy).responds_to_majority()
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
-    // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
-    // But one that leads and is still suspected probably still fails: no follower has fetched from
-    // it. So does a suspected one that cannot fetch either, because it is cut off in both
-    // directions.
+    // A stuck partition, whose `acks=all` writes wait for its followers, may go to two kinds of
+    // brokers that are otherwise ineligible. One is a slow follower, because a leader need not
+    // fetch. The other is a suspected broker, because a stuck partition has little to lose.
+    //
+    // A suspected broker stays ineligible if it probably still fails. That is so if it leads
+    // partitions and is still suspected, because then no follower has fetched from it. It is also
+    // so if the broker cannot fetch either, because then it is cut off in both directions.
     let only_fails_to_fetch = !is_suspected
         && votes::gray_failure(broker, snapshot, policy)
             .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
@@ -624,17 +671,18 @@ fn broker_candidate(
     }
 }
 
-/// Returns whether a broker seems not to fetch: a leader that has not failed waits for it, or it is
-/// missing from any ISR.
+/// Returns whether a broker seems not to fetch as a follower: writes at a leader outside `failed`
+/// wait for it, or it is missing from the ISR of one of its partitions.
 ///
-/// The broker's own finding does not show that. It has only one, and that is about its failure as a
-/// leader, or is gone since it leads nothing.
+/// The broker's finding cannot answer this. A broker has at most one finding, and that of a
+/// suspected broker is about its failure as a leader, or has ended because it leads nothing.
 fn fails_to_fetch(broker: BrokerId, failed: &BTreeSet<BrokerId>, snapshot: &Snapshot) -> bool {
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let has_left_isrs = load.shared_isrs < load.replicas;
 
-    // The snapshot in an audit record has all partitions of the failed leaders, and may lack
-    // others.
+    // A partition that is missing from the snapshot counts as one whose leader has not failed. That
+    // keeps a replay correct: the snapshot in an audit record has all partitions of the failed
+    // leaders, but may lack others.
     let has_failed_leader = |id: PartitionId| {
         let partition = snapshot.metadata.partitions.get(&id);
         partition
@@ -650,11 +698,12 @@ fn fails_to_fetch(broker: BrokerId, failed: &BTreeSet<BrokerId>, snapshot: &Snap
     has_left_isrs || !stalled.all(has_failed_leader)
 }
 
-/// Returns the first hard rule that the broker breaks, whatever the partition.
+/// Returns the first hard rule that keeps the broker from leading any partition, or `None` if it
+/// may lead.
 ///
 /// Kafka keeps a failed broker in the ISRs for some seconds, so the ISR does not show that a broker
 /// can lead now. A leader that is unreachable, or learns late of its election, would prolong the
-/// outage. These rules can also exclude a broker that is well. If they exclude all replicas, Tanist
+/// outage. These rules can also exclude a healthy broker. If they exclude all replicas, Tanist
 /// elects no leader and leaves the partition to Kafka.
 pub fn ineligible_broker(
     broker: BrokerId,
@@ -671,7 +720,8 @@ pub fn ineligible_broker(
     }
 }
 
-/// Returns the first hard rule that a broker breaks although it responds.
+/// Returns the first hard rule that keeps a broker from leading, apart from being failed or
+/// unreachable.
 fn ineligible_if_reachable(
     broker: BrokerId,
     failed: &BTreeSet<BrokerId>,
@@ -695,31 +745,39 @@ fn ineligible_if_reachable(
     } else if snapshot.cordoned.contains(&broker) {
         Some(Ineligible::Cordoned)
     } else if votes::gray_failure(broker, snapshot, policy).is_some() {
-        // A stuck partition can waive this rule and the next, so they must not hide another one.
+        // `GrayFailure` and `Suspected` are checked last. A stuck partition can waive these two
+        // rules, so they must not hide a rule that it cannot waive.
         Some(Ineligible::GrayFailure)
     } else if snapshot.may_lead(broker).is_suspected()
         && !failed
             .iter()
             .all(|failed| is_not_worth_waiting_for(*failed, snapshot, policy))
     {
-        // If its failure lasts, Kafka shrinks the ISR to it, and the old leader cannot take over
-        // again when it recovers.
+        // A suspected broker does not lead while the failed leader is still worth waiting for. If
+        // followers still cannot fetch from the suspected broker, Kafka shrinks the ISR to it. The
+        // old leader then cannot take over again when it recovers.
         Some(Ineligible::Suspected)
     } else {
         None
     }
 }
 
-/// Returns whether Kafka misses a broker too, and will elect other leaders by itself, or whether
-/// clients have missed it for as long as Kafka would wait. Only the second case needs an approval.
+/// Returns whether Tanist should stop waiting for a failed broker, even if only a suspected broker
+/// can replace it.
+///
+/// A majority of the nodes must be unable to reach the failed broker. In addition, either it lags
+/// in the metadata log, so that Kafka will soon elect other leaders anyway. Or it has been
+/// unreachable for as long as Kafka would wait for a dead broker. If only the latter holds, the
+/// guard asks a person before a suspected broker is elected.
 fn is_not_worth_waiting_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
     votes.is_unreachable_for_majority()
         && (votes::is_lagging(broker, snapshot, policy) || votes.unreachable_for >= FENCED_WITHIN)
 }
 
-/// Returns the longest silence relative to the timeout, among the nodes that do not see the broker
-/// as healthy.
+/// Returns the health part of a broker's score: for how long the broker has been silent, in
+/// thousandths of its timeout and at most 1000. The worst value among the nodes that do not see it
+/// as healthy counts. Returns 0 if there is no such node.
 fn health_permille(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
     votes::broker_observations(broker, snapshot, policy)
         .filter(|observation| observation.reachability != Reachability::Reachable)

@@ -1,14 +1,19 @@
 //! Reads the log end offsets of a failed leader's followers, so that lag can decide who takes over.
 //!
-//! The regular readings are up to 5 s old, and each broker is read at another moment. A follower
-//! that has just fallen behind looks healthy in them. So the trio leader asks all followers at once
-//! at the first sign of a failure, while the nodes still vote (decision 4).
+//! On the path of a crash, the trio leader asks all in-sync followers as soon as any node reports a
+//! sign of the failure, while the nodes still vote (decision 4). The failover waits up to 1 s for
+//! the responses. They enter the snapshot, and `score.rs` in the crate `failover` compares them.
 //!
-//! A leader that still responds is asked too, for all its partitions. Since its last regular
-//! reading, producers with acks=1 may have added records that a failover would delete.
+//! The regular readings of log end offsets are not enough for that. They are up to 5 s old, and
+//! each broker is read at another moment, so a follower that has just fallen behind looks healthy.
 //!
-//! The responses are kept apart from the regular readings, and stay as they are while the failure
-//! lasts. Otherwise each regular reading could change a plan that waits for an approval.
+//! A leader with a gray failure still responds, so it is asked too, for all its partitions. Since
+//! its last regular reading, producers with `acks=1` may have added records that a failover would
+//! delete.
+//!
+//! The followers' responses are kept apart from the regular readings, and stay as they are while
+//! the failure lasts. Otherwise each regular reading could change a plan that waits for an
+//! approval.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,61 +37,74 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::kafka::per_replica::PerReplica;
 
-/// A failover waits for a follower for this many of its usual round trips, and for
-/// [`RESPONSE_MARGIN`].
+/// A failover waits for a follower's log end offsets for this many times the follower's usual
+/// response time, plus [`RESPONSE_MARGIN`] or [`NEEDED_RESPONSE_MARGIN`].
 const ROUND_TRIPS_MAX: u32 = 3;
 
-/// A broker is busier than usual when another one has just died.
+/// The extra time that a follower gets to send its log end offsets. A broker is busier than usual
+/// when another one has just died.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
 
-/// The margin if no older log end offset can stand in. A follower without one, as in a new topic,
-/// cannot lead at all. A leader's older log end offset may lack a burst. In this time, a broker can
-/// respond for about 20,000 partitions.
+/// Replaces [`RESPONSE_MARGIN`] if the failover cannot fall back on an older log end offset. A
+/// follower that has none, as in a new topic, cannot be elected at all. The older offset of a
+/// failing leader may lack a burst of records. In this time, a broker can respond for about 20,000
+/// partitions.
 const NEEDED_RESPONSE_MARGIN: Duration = Duration::from_millis(400);
 
-/// No failover waits longer, however slow the followers are, and however many reads follow each
-/// other.
+/// The longest time that a failover waits for log end offsets, however slow the followers are, and
+/// however many reads follow each other.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The reads of one trio leader.
+/// The log end offsets that the trio leader has requested because partition leaders seem to fail,
+/// and the responses so far. A read is one numbered round of requests to the followers.
 #[derive(Debug, Default)]
 pub struct FreshLogEndOffsets {
     /// The leaders that show signs of a failure, and whose followers were asked.
     leaders: BTreeMap<BrokerId, FailingLeader>,
-    /// When the followers of each broker were last asked. A connection that closes again and again
-    /// must not cause more reads than the regular probe makes.
+    /// When the followers of each failing leader were last asked, if that was less than
+    /// [`LOG_END_OFFSET_INTERVAL`] ago. An unconfirmed failure causes no new read in that time.
+    /// Otherwise, a connection that closes again and again would cause more reads than the regular
+    /// probe makes.
     recent_reads: BTreeMap<BrokerId, Timestamp>,
     partitions: BTreeMap<PartitionId, AskedPartition>,
-    /// The metadata in which the last search for missing partitions has looked.
+    /// The metadata that was last searched for partitions of failing leaders that have not been
+    /// read yet.
     metadata: Arc<ClusterMetadata>,
-    /// Until when a failover waits for each read and follower.
+    /// Until when a failover waits for each outstanding response, by the number of the read and the
+    /// broker that was asked.
     deadlines: BTreeMap<(u64, BrokerId), Timestamp>,
+    /// Since when a failover has waited for responses. `None` if none waits.
     waiting_since: Option<Timestamp>,
+    /// The number of the newest read. Each response carries the number of its read.
     last_read: u64,
-    /// All responses in the form of a snapshot. `None` if they have changed since the last one.
+    /// The cached result of [`Self::responses`]. `None` if it must be built again.
     responses: Option<PerReplica<LogEndOffset>>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct FailingLeader {
     read_at: Timestamp,
-    /// `None` until a majority has confirmed the failure.
+    /// The kind of the leader's failure. `None` until a majority of the nodes has confirmed one
+    /// that needs new leaders.
     finding: Option<FindingKind>,
 }
 
+/// A partition whose followers were asked for their log end offsets, with their responses.
 #[derive(Debug)]
 struct AskedPartition {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
-    /// The epoch at the time of the read. There has been no election since.
+    /// The leader epoch when the followers were asked. `leader_epoch` can be higher, but there has
+    /// been no election since.
     epoch_at_read: LeaderEpoch,
     read: u64,
     ends: BTreeMap<BrokerId, LogEndOffset>,
 }
 
 impl FreshLogEndOffsets {
-    /// Returns the reads that this snapshot makes necessary, and forgets the responses about
-    /// brokers that work again or lead nothing.
+    /// Returns the requests for log end offsets that this snapshot calls for: those for partitions
+    /// of failing leaders that have not been read yet, or must be read again. Also forgets the
+    /// responses about leaders that work again or lead nothing.
     pub fn probe_missing_log_end_offsets(
         &mut self,
         now: Timestamp,
@@ -130,7 +148,9 @@ impl FreshLogEndOffsets {
             self.deadlines
                 .insert((self.last_read, follower), now.plus(timeout));
 
-            // The guard compares all logs of a leader that responds with those of its followers.
+            // If a failing leader still responds, the failover must wait for idle partitions too,
+            // because the guard compares all its logs with those of its followers. So the
+            // partitions are not split into two requests then.
             let requests = if responding.is_empty() {
                 busy_partitions_first(partitions, follower, snapshot, policy)
             } else {
@@ -145,7 +165,8 @@ impl FreshLogEndOffsets {
         probes
     }
 
-    /// Returns the failing leaders with a gray failure.
+    /// Returns the failing leaders in which any node sees a gray failure. They still respond, so
+    /// they can be asked for their own log end offsets.
     fn responding_leaders(&self, snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
         let mut leaders: BTreeSet<BrokerId> = self.leaders.keys().copied().collect();
         leaders.retain(|leader| {
@@ -154,7 +175,8 @@ impl FreshLogEndOffsets {
         leaders
     }
 
-    /// Notes which leaders are failing. Returns those whose followers must be asked now.
+    /// Updates which partition leaders show signs of a failure. Returns those whose followers must
+    /// be asked for their log end offsets now.
     fn update_leaders(
         &mut self,
         now: Timestamp,
@@ -190,8 +212,9 @@ impl FreshLogEndOffsets {
         to_read
     }
 
-    /// Begins a read of the partitions that failing brokers lead, and that were not asked for yet.
-    /// Returns them by in-sync follower, and by leader if that is `responding`.
+    /// Begins a new read, for the partitions of failing leaders that no read covers yet. Returns
+    /// these partitions by the broker to ask: each in-sync follower, and also the leader if it is
+    /// in `responding`.
     fn add_missing_partitions(
         &mut self,
         responding: &BTreeSet<BrokerId>,
@@ -224,7 +247,8 @@ impl FreshLogEndOffsets {
         by_follower
     }
 
-    /// Stores a response. Returns whether a failover has waited for it.
+    /// Stores the log end offsets from a follower's response. Returns `true` if a failover is
+    /// waiting and no response is outstanding any more, so that the trio leader should decide now.
     pub fn note(&mut self, reading: &FreshLogEndOffsetsReading) -> bool {
         for (id, end) in &reading.log_end_offsets {
             if let Some(asked) = self.partitions.get_mut(id)
@@ -240,8 +264,12 @@ impl FreshLogEndOffsets {
         self.waiting_since.is_some() && self.deadlines.is_empty()
     }
 
-    /// Returns whether a failure is confirmed, and a follower that could lead is about to respond.
-    /// Call it after [`Self::probe_missing_log_end_offsets`], with the same snapshot.
+    /// Returns whether the trio leader should wait for log end offsets before it plans a failover.
+    ///
+    /// It waits if a failure is confirmed, and a response is outstanding from a follower that could
+    /// lead or from a failing leader that still responds. The wait ends at the deadlines of these
+    /// responses, and after `WAIT_MAX` at the latest. Call this function after
+    /// [`Self::probe_missing_log_end_offsets`], with the same snapshot.
     pub fn awaits_log_end_offsets(
         &mut self,
         now: Timestamp,
@@ -270,7 +298,8 @@ impl FreshLogEndOffsets {
         self.waiting_since.is_some()
     }
 
-    /// Forgets all reads. Responses that are still on their way belong to none.
+    /// Forgets all reads and responses. The numbering of reads continues, so that a late response
+    /// is not mistaken for that of a new read.
     pub fn clear(&mut self) {
         *self = Self {
             last_read: self.last_read,
@@ -278,11 +307,13 @@ impl FreshLogEndOffsets {
         };
     }
 
-    /// Returns the value for [`Snapshot::fresh_log_end_offsets`], for a snapshot with this
-    /// metadata.
+    /// Returns the followers' log end offsets for [`Snapshot::fresh_log_end_offsets`], in a
+    /// snapshot with this metadata.
     ///
-    /// The responses must fit the very first snapshot that shows a new epoch, because that one can
-    /// already get a plan. With responses of the old epoch, no follower would seem to lag.
+    /// If the metadata shows a new leader epoch for a partition, its offsets are carried over to
+    /// that epoch or dropped. That must happen here, because the very first snapshot with the new
+    /// epoch can already get a plan. Scoring does not compare offsets of an old epoch, so no
+    /// follower would seem to lag.
     pub fn responses(&mut self, metadata: &Arc<ClusterMetadata>) -> PerReplica<LogEndOffset> {
         if !self.partitions.is_empty() && !Arc::ptr_eq(&self.metadata, metadata) {
             self.responses = None;
@@ -307,12 +338,14 @@ impl FreshLogEndOffsets {
 }
 
 impl AskedPartition {
-    /// Notes the partition's present epoch. Returns `false` if its followers must be asked again.
+    /// Notes the partition's current leader epoch. Returns `false` if the stored log end offsets
+    /// are no longer valid, so that the followers must be asked again.
     ///
-    /// Kafka also raises the epoch when it removes a replica, as for a cancelled reassignment. A
-    /// new read could then reach the followers before that epoch does, so recent and complete
-    /// responses are kept. Older ones are not: the regular readings that show whether the logs have
-    /// grown belong to the old epoch.
+    /// Kafka raises the epoch in an election, but also when it removes a replica, as for a
+    /// cancelled reassignment. In the second case, a new read could reach the followers before the
+    /// new epoch does. So the stored offsets are kept if they are recent and all in-sync followers
+    /// have responded. Older offsets are dropped: only the regular readings could show whether the
+    /// logs have grown since, and those belong to the old epoch.
     fn follow_epoch(&mut self, partition: &Partition, is_recent: bool) -> bool {
         let rise = partition.leader_epoch.0.saturating_sub(self.leader_epoch.0);
         self.leader_epoch = partition.leader_epoch;
@@ -328,7 +361,9 @@ impl AskedPartition {
         had_no_election && is_recent && is_complete
     }
 
-    /// Counts all epochs since the read as the present one. Logs only diverge in an election.
+    /// Returns `end` with the partition's current leader epoch, if its own epoch is from the time
+    /// of the read or later. The offset is still valid, because logs diverge only in an election,
+    /// and there has been none since the read.
     fn in_present_epoch(&self, mut end: LogEndOffset) -> LogEndOffset {
         if let Some(epoch) = &mut end.leader_epoch
             && (self.epoch_at_read..self.leader_epoch).contains(&*epoch)
@@ -340,8 +375,9 @@ impl AskedPartition {
 }
 
 impl FailingLeader {
-    /// Returns whether this finding is about a failure that may have begun after the read. One node
-    /// can miss a broker for hours before that broker really dies.
+    /// Returns whether the followers must be asked again, because `finding` is about a failure that
+    /// may have begun after the last read. For example, one node can be unable to reach a broker
+    /// for hours before that broker really dies.
     fn is_outdated_by(&self, finding: Option<FindingKind>, now: Timestamp) -> bool {
         let only_names_the_cause = self.finding == Some(FindingKind::LeaderUnreachable);
         let is_new_failure = finding.is_some() && finding != self.finding && !only_names_the_cause;
@@ -350,10 +386,11 @@ impl FailingLeader {
     }
 }
 
-/// Returns the leaders that any node sees fail, each with its finding if that needs new leaders.
+/// Returns the partition leaders in which any node sees a sign of a failure. Each comes with the
+/// kind of its finding, if a majority has confirmed a failure that needs new leaders.
 ///
-/// A late ping is no such sign. Late pings are common, and a silent broker is replaced only seconds
-/// later.
+/// A late response to a ping does not count as a sign. Late responses are common, and a silent
+/// broker is replaced only seconds later.
 fn failing_leaders(
     health: &ClusterHealth,
     snapshot: &Snapshot,
@@ -391,8 +428,8 @@ fn needs_new_leaders(kind: FindingKind) -> bool {
     failover_kind(kind).is_some() && kind != FindingKind::SlowFollower
 }
 
-/// Splits a follower's partitions into the request that the failover waits for, and one for the
-/// idle rest.
+/// Splits a follower's partitions into at most two requests. The failover waits only for the first,
+/// which has all partitions that may have traffic. The second has the remaining idle ones.
 fn busy_partitions_first(
     mut partitions: Vec<PartitionId>,
     follower: BrokerId,
