@@ -1,8 +1,13 @@
-//! Writes the trio leader's audit records in batches, and answers the operators who wait for one.
+//! Proposes the trio leader's audit records to Raft in batches, and answers the operators who wait
+//! for one of them.
 //!
-//! Only one batch is committed at a time. The trio leader therefore knows the index of each record
-//! when it proposes it, and can use the index of an incident's first record as the incident ID
-//! (decision 1).
+//! On the path of a crash, `failover/decision.rs` queues an intent here: the audit record that
+//! announces a plan before it runs. The intent is committed when two of the three nodes have stored
+//! it. Only then does `execution.rs` send the plan's first step to Kafka.
+//!
+//! Only one batch is being committed at a time. The trio leader therefore knows the index of each
+//! audit record when it proposes it, and can use the index of an incident's first audit record as
+//! the incident's ID (decision 1).
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -26,30 +31,36 @@ use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::plan::{Origin, PlanDigest};
 use tanist_model::operator::access::Login;
 
-/// After this time without the commit of its batch, a trio leader counts as stuck.
+/// A trio leader counts as stuck if Raft has not committed its batch of audit records after this
+/// time.
 ///
-/// It still waits until Raft commits or drops the batch. A second batch would come from a state
-/// that lacks the first, and could start a second plan (invariant 9).
+/// The trio leader still waits until Raft commits or drops the batch. A second batch would be
+/// decided from a state that lacks the first, and could start a second plan while one runs
+/// (invariant 9).
 const BATCH_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The audit records that the trio leader writes, from the queue to the commit.
 #[derive(Debug)]
 pub(super) struct RecordWriter {
     pub(super) term: Term,
-    /// Log time when this node became the trio leader, and the same moment on its own clock.
+    /// The log time at which this node became the trio leader, and the same moment on its own
+    /// clock. Log time is the clock of the audit log (see [`Self::log_time`]).
     started_at: (LogTime, Timestamp),
+    /// The batch that was proposed to Raft, and is not fully committed yet.
     batch: Option<RecordBatch>,
+    /// The audit records for the next batch.
     queue: VecDeque<QueuedRecord>,
     intent: Option<PredecodedIntent>,
     waiting_operators: Vec<WaitingOperator>,
 }
 
-/// The incident to which a record belongs.
+/// The incident to which an audit record belongs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IncidentRef {
     None,
     Open(IncidentId),
-    /// The incident that this record opens, or the last `IncidentOpened` before it in the batch.
+    /// An incident that has no ID yet. This audit record opens it, or the last opening audit record
+    /// before this one in the same batch does.
     New,
 }
 
@@ -73,26 +84,29 @@ struct RecordBatch {
 struct QueuedRecord {
     incident: IncidentRef,
     body: Body,
-    /// Who waits for this record.
+    /// The sender of the request that caused this audit record, if it waits for the commit.
     sender: Option<RequestSender>,
     login: Option<Box<Login>>,
 }
 
-/// An operator who gets an answer when a record is committed.
+/// An operator who gets an answer when the audit records of their request are committed.
 #[derive(Debug)]
 struct WaitingOperator {
     sender: RequestSender,
-    /// The last record of the request and its index, once it is proposed. The index alone is not
-    /// enough: a part of a dropped batch can still be committed in its place.
+    /// The request's last audit record and its index. `None` until it is proposed.
+    ///
+    /// The index alone would not show that the request has succeeded. A part of an earlier batch
+    /// that was dropped can still be committed at that index.
     last_record: Option<(RecordIndex, AuditRecord)>,
     answer: OperatorResponse,
 }
 
-/// A proposed intent, which the trio leader decodes while the other nodes store it.
+/// An intent (the audit record that lets a plan run) that was proposed to Raft. The trio leader
+/// decodes its bytes while the other nodes store them, so that the plan starts sooner.
 ///
-/// The state must come from the committed bytes, because the record in memory can be more precise
-/// than they are. Decoding an intent for thousands of partitions (200 kB) takes 20 to 50 ms on a
-/// busy machine.
+/// The trio leader cannot use the audit record that it has in memory, because that can be more
+/// precise than its encoding. Every node must derive its state from the same committed bytes.
+/// Decoding an intent for thousands of partitions (200 kB) takes 20 to 50 ms on a busy machine.
 #[derive(Debug)]
 struct PredecodedIntent {
     bytes: Vec<u8>,
@@ -111,11 +125,12 @@ impl RecordWriter {
         }
     }
 
-    /// Returns the log time: the time of the newest audit record before this trio leader, plus the
-    /// time since it began to lead.
+    /// Returns the log time, the clock by which cool-downs and approvals expire. It is the time of
+    /// the newest audit record from before this node's election, plus the time for which this node
+    /// has been the trio leader.
     ///
-    /// The time between that record and the election is left out, so a cool-down or a request for
-    /// approval can last longer than its setting says. In return, no expiry depends on a wall
+    /// The time between that audit record and the election is left out, so a cool-down or a request
+    /// for approval can last longer than its setting says. In return, no expiry depends on a wall
     /// clock, which can jump (invariant 12). A plan that is approved late still has to pass the
     /// guard (invariant 3).
     pub(super) fn log_time(&self, now: Timestamp) -> LogTime {
@@ -123,12 +138,14 @@ impl RecordWriter {
         log_time_at_start.plus(now.since(started_at))
     }
 
-    /// Returns whether no record is queued or being committed, so that the state is up to date.
+    /// Returns whether no audit record is queued or being committed. The replicated state then
+    /// shows all that this trio leader has decided.
     pub(super) fn has_committed_all(&self) -> bool {
         self.batch.is_none() && self.queue.is_empty()
     }
 
-    /// Returns whether the next batch lets a plan run.
+    /// Returns whether an intent is queued for the next batch: an audit record that lets a plan
+    /// run.
     pub(super) fn has_queued_intent(&self) -> bool {
         self.queue.iter().any(|queued| is_intent(&queued.body))
     }
@@ -141,7 +158,7 @@ impl RecordWriter {
         self.waiting_operators.len()
     }
 
-    /// Adds a record to the next batch.
+    /// Adds an audit record to the next batch.
     pub(super) fn write(&mut self, incident: IncidentRef, body: Body) {
         self.queue.push_back(QueuedRecord {
             incident,
@@ -151,8 +168,9 @@ impl RecordWriter {
         });
     }
 
-    /// Adds a record to the next batch. The operator gets the answer when the last record of the
-    /// request is committed.
+    /// Adds an audit record for an operator's request to the next batch. The operator gets `answer`
+    /// when the request's last audit record is committed. If a request has several audit records,
+    /// the first `answer` counts.
     pub(super) fn write_for(
         &mut self,
         sender: RequestSender,
@@ -180,19 +198,21 @@ impl RecordWriter {
         });
     }
 
-    /// Adds a person's login to the records that were written since the queue had this length.
+    /// Notes how a person has logged in, in each audit record that their request has queued.
+    /// `queue_len` is the length of the queue before that request.
     pub(super) fn add_login(&mut self, queue_len: usize, login: &Login) {
         for queued in self.queue.iter_mut().skip(queue_len) {
             queued.login = Some(Box::new(login.clone()));
         }
     }
 
-    /// Adds a record about a requested change to the next batch.
+    /// Adds an audit record about a requested change to the next batch.
     pub(super) fn write_change(&mut self, id: ChangeId, record: ChangeRecord) {
         self.write(IncidentRef::Open(id.0), Body::Change(record));
     }
 
-    /// Records a new status of a change that no person has requested.
+    /// Adds an audit record with a change's new status to the next batch. It names no person and no
+    /// request as the cause.
     pub(super) fn write_status(&mut self, id: ChangeId, status: ChangeStatus) {
         self.write_change(
             id,
@@ -204,9 +224,10 @@ impl RecordWriter {
         );
     }
 
-    /// Withdraws the plans of an incident that wait for approval, except `by`, which replaces them.
+    /// Withdraws the plans of an incident that wait for an approval, because they are out of date.
+    /// `by` is the plan that replaces them, if there is one, and is not withdrawn.
     ///
-    /// Plans that an operator asked for stay.
+    /// An undo or an isolation that an operator has asked for keeps waiting.
     pub(super) fn withdraw_superseded(
         &mut self,
         state: &State,
@@ -233,8 +254,9 @@ impl RecordWriter {
         }
     }
 
-    /// Writes the policy before the first record that depends on it, so that each decision can be
-    /// replayed.
+    /// Puts the policy (the settings that affect decisions) at the front of the queue, if it
+    /// differs from the last one in the audit log. Each decision can then be replayed with the
+    /// settings under which it was made.
     fn write_new_policy(&mut self, context: &StepContext<'_>) {
         if context.state.policy == Some(context.policy_digest) {
             return;
@@ -257,7 +279,8 @@ impl RecordWriter {
         }
     }
 
-    /// Proposes the queued records as one batch, unless another batch is being committed.
+    /// Proposes the queued audit records to Raft as one batch, unless another batch is still being
+    /// committed.
     pub(super) fn propose(&mut self, context: &mut StepContext<'_>) {
         if self.batch.is_some() {
             return;
@@ -292,7 +315,8 @@ impl RecordWriter {
             }
 
             if queued.incident == IncidentRef::New && opened.is_none() {
-                // The record that opens its incident could not be written.
+                // This audit record belongs to a new incident, but the audit record that opens the
+                // incident could not be written. So leave this one out too.
                 self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 continue;
             }
@@ -339,8 +363,10 @@ impl RecordWriter {
         }
     }
 
-    /// Returns the record as all members can read it, and its Raft entries. Keeps the bytes of an
-    /// intent.
+    /// Encodes an audit record as Raft entries, without the fields that are too new for its format
+    /// version. Returns the audit record without these fields, and the entries.
+    ///
+    /// If the audit record is an intent, its bytes are kept for [`Self::decode_intent`].
     fn encode(&mut self, record: AuditRecord) -> Result<(AuditRecord, Vec<Vec<u8>>), String> {
         let record = record
             .without_newer_fields()
@@ -357,7 +383,7 @@ impl RecordWriter {
         Ok((record, entries))
     }
 
-    /// Notes which record must be committed before `sender` gets an answer.
+    /// Notes which audit record must be committed before `sender` gets an answer.
     fn note_last_record(
         &mut self,
         sender: Option<RequestSender>,
@@ -371,7 +397,8 @@ impl RecordWriter {
         }
     }
 
-    /// Notes that a record of this trio leader is committed.
+    /// Notes that one audit record of the proposed batch is committed. After the last one, the next
+    /// batch can be proposed.
     pub(super) fn committed(&mut self) {
         if let Some(batch) = self.batch.as_mut() {
             batch.records_left = batch.records_left.minus(1);
@@ -379,8 +406,9 @@ impl RecordWriter {
         self.batch.take_if(|batch| batch.records_left == 0);
     }
 
-    /// Answers the operators whose last record is committed. If another record took its index, the
-    /// outcome is unknown.
+    /// Answers the operators who wait for the audit record at `index`, which is now committed. If
+    /// `record` is not the one that was proposed for an operator, the answer is that the outcome of
+    /// their request is unknown.
     pub(super) fn answer_committed(
         &mut self,
         context: &mut StepContext<'_>,
@@ -421,7 +449,8 @@ impl RecordWriter {
         }
     }
 
-    /// Tells the affected operators that their records may or may not be committed.
+    /// Tells the waiting operators that `is_affected` selects that the outcome is unknown: the
+    /// audit records of their requests may or may not be committed.
     pub(super) fn answer_unknown(
         &mut self,
         context: &mut StepContext<'_>,
@@ -435,14 +464,15 @@ impl RecordWriter {
         }
     }
 
-    /// Returns who still waits for an answer.
+    /// Returns the senders of the requests that still wait for an answer.
     pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
         self.waiting_operators
             .into_iter()
             .map(|operator| operator.sender)
     }
 
-    /// Returns whether this trio leader cannot record anything, for example because its disk hangs.
+    /// Returns whether the proposed batch has waited too long for its commit, for example because
+    /// this node's disk hangs. The trio leader can record nothing else meanwhile.
     pub(super) fn is_stuck(&self, now: Timestamp) -> bool {
         self.batch
             .as_ref()
@@ -455,7 +485,9 @@ impl RecordWriter {
         self.intent = None;
     }
 
-    /// Decodes the proposed intent, if there is one. Errors are reported when it is committed.
+    /// Decodes the proposed intent (the audit record that lets a plan run) ahead of its commit, to
+    /// save that time afterwards. An error is ignored here, and reported when the committed bytes
+    /// are decoded.
     pub(super) fn decode_intent(&mut self) {
         if let Some(intent) = &mut self.intent
             && intent.record.is_none()
@@ -470,7 +502,8 @@ impl RecordWriter {
             .is_some_and(|intent| intent.record.is_some())
     }
 
-    /// Returns the intent that was decoded from exactly these bytes.
+    /// Returns the audit record that [`Self::decode_intent`] has decoded in advance, if it came
+    /// from exactly the `committed` bytes.
     pub(super) fn take_decoded_intent(&mut self, committed: &[u8]) -> Option<AuditRecord> {
         self.intent
             .take_if(|intent| intent.bytes == committed)?
@@ -478,11 +511,12 @@ impl RecordWriter {
     }
 }
 
-/// Returns the version of the audit records that the trio leader writes: the newest one that all
-/// nodes can read.
+/// Returns the format version in which the trio leader writes audit records: the newest one that
+/// all nodes can read.
 ///
-/// `committed` is the newest version in the log. All nodes could read it, even if one of them is
-/// down now.
+/// `readable` has the newest version that each node can read, and `supported` the versions that
+/// this build can write. The result does not fall below `committed`, the newest version in the log.
+/// All nodes could read that version, even if one of them is down now.
 fn version_to_write(
     committed: u16,
     readable: impl Iterator<Item = u16>,
@@ -492,10 +526,11 @@ fn version_to_write(
     common.max(*supported.start()).min(*supported.end())
 }
 
-/// Returns the record version of the next batch.
+/// Returns the format version for the audit records of the next batch.
 ///
-/// It uses the version that each member has last recorded, so it never waits for a node. A member
-/// that has recorded none may run the oldest release.
+/// Each node has recorded in the audit log which version it can read, so the trio leader never
+/// waits for a node to tell it. A node that has recorded none may run the oldest release, and
+/// counts as reading only the oldest version.
 fn batch_version(context: &StepContext<'_>) -> u16 {
     let is_simulated = context.observations.node_records.version.is_none();
     if is_simulated {
@@ -513,7 +548,7 @@ fn batch_version(context: &StepContext<'_>) -> u16 {
     )
 }
 
-/// Returns whether the index of this record becomes the ID of an incident or a change.
+/// Returns whether this audit record opens an incident or a change. Its index then becomes the ID.
 fn opens_incident(body: &Body) -> bool {
     matches!(
         body,
@@ -521,7 +556,8 @@ fn opens_incident(body: &Body) -> bool {
     )
 }
 
-/// Returns whether a record lets a plan run.
+/// Returns whether an audit record is an intent: a decision that lets a plan run once it is
+/// committed.
 fn is_intent(body: &Body) -> bool {
     matches!(body, Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }))
 }

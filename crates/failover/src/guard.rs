@@ -1,8 +1,12 @@
 //! The guard: checks whether a plan may run, and checks each step again just before it is sent.
 //!
-//! It shares no code with `plan` or `votes` and counts everything again from the snapshot, so that
-//! a single bug cannot both create a bad plan and let it pass. Each reason to hold a plan is an
-//! [`Objection`].
+//! On the path of a crash, the guard gets the plan from `plan.rs`, with the snapshot from which it
+//! was made. Its ruling allows the plan, asks for a person's approval, or holds the plan back. Each
+//! reason to hold a plan is an [`Objection`]. Next, the controller's `failover/decision.rs` turns
+//! the ruling into a verdict.
+//!
+//! The guard does not call the code of `plan` or `votes`, and counts everything again from the
+//! snapshot. A single bug there thus cannot both create a bad plan and let it pass.
 
 mod context;
 mod fetching;
@@ -35,7 +39,8 @@ use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{Partition, PartitionSet};
 
-/// How many different people must approve what can lose records.
+/// How many different people must approve an action with the risk [`Risk::DataLoss`], such as the
+/// election of a replica that is not in sync.
 pub const DATA_LOSS_APPROVERS: u8 = 2;
 
 type Objections = BTreeSet<Objection>;
@@ -111,7 +116,7 @@ pub fn guard(
 /// Since the plan was checked, the broker may have returned, another one may have failed, or an
 /// operator may have paused Tanist. So each step is checked against a new snapshot (invariant 3),
 /// and an objection stops the plan (invariant 9). The metadata in that snapshot can still be some
-/// seconds old, so the actuator reads the step's partitions once more.
+/// seconds old, so `step_sender.rs` reads the step's partitions from Kafka once more.
 pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
@@ -139,16 +144,22 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     objections.into_iter().collect()
 }
 
-/// What is left of the limit for deleted records while a plan runs.
+/// Counts how much of the limit for deleted records the steps of a running plan have used.
+///
+/// Each partition may lose a few records in an election. Only the records beyond that, the excess,
+/// use up the limit. `guard/missing_records.rs` explains the rule.
 #[derive(Debug)]
 pub struct LossBudget {
+    /// The obstacle that a person was shown before approving the plan, if there was one.
     approved: Option<ElectionObstacle>,
-    /// What each step that has passed uses. A step is checked again if its intent has expired.
+    /// The excess records of each step that has passed the check, by step number. A step is checked
+    /// again if the plan's time to send it has run out, and must not count twice.
     excess_by_step: BTreeMap<u16, u64>,
 }
 
 impl LossBudget {
-    /// `approved` is what a person was shown before approving the plan.
+    /// Returns the budget of a plan that has not sent a step yet. `approved` is the obstacle that a
+    /// person was shown before approving the plan, such as followers that lack records.
     pub fn new(approved: Option<&BlockingFollowers>) -> Self {
         Self {
             approved: approved.map(|followers| followers.cause),
@@ -156,7 +167,9 @@ impl LossBudget {
         }
     }
 
-    /// Checks what the step would delete, together with earlier steps and plans.
+    /// Checks the records that the step's elections would delete, together with those of earlier
+    /// steps and plans. Returns an objection if the step must not be sent. Otherwise, the step's
+    /// excess records count as used.
     pub fn spend(
         &mut self,
         step: &Step,
@@ -176,12 +189,14 @@ impl LossBudget {
         objection
     }
 
-    /// Returns whether a person has lifted the limit for this plan.
+    /// Returns whether a person has approved the plan after seeing how many records it would
+    /// delete. Such an approval lifts the limit for deleted records.
     pub fn is_loss_approved(&self) -> bool {
         self.approved == Some(ElectionObstacle::MissingRecords)
     }
 
-    /// Returns how much of the limit the steps of this plan have used.
+    /// Returns how many records the steps that have passed the check would delete beyond the limits
+    /// of their partitions.
     pub fn used(&self) -> u64 {
         self.excess_by_step
             .values()
@@ -191,13 +206,16 @@ impl LossBudget {
 
 /// Returns an objection if too many brokers are unreachable.
 ///
-/// The reports of nodes in poor health count here. If most brokers are down, no node may vote, and
-/// Tanist still needs to give the reason for not acting.
+/// Unlike in the guard's own check, the reports of nodes that abstain from voting count here. If
+/// most brokers are down, all nodes distrust their own view and abstain. Tanist must then still be
+/// able to say why it does not act.
 pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Objection> {
     let context = GuardContext { snapshot, policy };
     blast_radius_objection(&reported_unreachable(&context), &context)
 }
 
+/// Returns the ruling for a plan to which the guard has no objection: it is allowed, or it needs
+/// approvals. `loss` is a loss of records that a person must accept.
 fn required_approval(
     plan: &Plan,
     loss: Option<BlockingFollowers>,
@@ -229,7 +247,8 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
     match plan.origin {
         // People approve a change as a whole, before its first step.
         Origin::Change { .. } => return 0,
-        // It only keeps replicas, which Kafka would delete before a person could answer.
+        // This plan only cancels a removal of replicas. Kafka would delete them before a person
+        // could approve it.
         Origin::UnwantedRemoval { .. } => return 0,
         _ => {}
     }
@@ -238,7 +257,7 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
     }
 
     let policy = context.policy;
-    // In mode `observe`, show what `auto` would do.
+    // Mode `observe` records what mode `auto` would do, so it gets the same ruling.
     let acts_alone = matches!(policy.mode, Mode::Observe | Mode::Auto);
     let second_person = policy.approval.second_person;
     if !acts_alone || (second_person && matches!(plan.origin, Origin::Isolation { .. })) {
@@ -257,8 +276,8 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
     u8::from(needs_person)
 }
 
-/// Returns how many records a plan would delete at least. `None` unless that is known to exceed the
-/// limit.
+/// Returns how many records the plan's elections would delete at least, if that is known to exceed
+/// the limit for deleted records. Returns `None` if the loss is within the limit or unknown.
 pub fn loss_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Option<u64> {
     match PlanLoss::of(plan, None, &GuardContext { snapshot, policy }).objection(plan, None)? {
         Objection::WouldStallOrTruncate(followers) => followers.records,
@@ -266,17 +285,20 @@ pub fn loss_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> O
     }
 }
 
-/// Returns whether the end of a broker's process can do no further harm, so that no person has to
-/// approve its isolation.
+/// Returns whether Tanist may isolate a hung broker without a person's approval. An isolation runs
+/// the operator's program, which can kill the broker's process.
 ///
-/// Kafka must agree that the broker hangs, because Tanist's own network can be the reason for its
-/// silence: for all of `isolate.after`, the broker has fetched no metadata record and has joined no
-/// ISR, and it is in none now.
+/// Kafka must agree that the broker hangs, because Tanist's own network can be the reason for the
+/// broker's silence. So for all of `isolate.after`, the broker must have fetched no metadata record
+/// and joined no ISR, and it must be in no ISR now.
 ///
-/// If the broker still leads, it may have the only complete replica of a partition, and records
-/// that are not on its disk yet. If another broker has failed too, the cause may be the network or
-/// a shared storage, and Tanist would end one broker after the other. And a broker that is also a
-/// controller may be needed for their majority.
+/// Killing the broker must also do no further harm:
+///
+/// - If it still leads, it may have the only complete replica of a partition, and records that are
+///   not on its disk yet.
+/// - If another broker has failed too, the cause may be the network or a shared storage. Tanist
+///   would then kill one broker after the other.
+/// - If it is also a Kafka controller, the controllers may need it for their majority.
 fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let Snapshot {
         constraints,
@@ -326,8 +348,11 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
             if kind.is_gray() {
                 is_gray_failover_doubtful(kind, broker, context)
             } else {
-                // Kafka would leave this leader alone. If the suspected one still fails, the ISR
-                // shrinks to it, and the old leader cannot take over again.
+                // A broker that does not lag in the metadata log still reaches the controllers, so
+                // Kafka would keep it as leader. Replacing it with a suspected broker, whose
+                // earlier failure may not be repaired, is then a risk. If followers still cannot
+                // fetch from that broker, the ISR shrinks to it, and the old leader cannot take
+                // over again.
                 !context.is_lagging(broker)
                     && moves::elected_suspects(plan, context).next().is_some()
             }
@@ -340,13 +365,19 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     }
 }
 
-/// A broker with a gray failure works in part, so a wrong plan takes away something that clients
-/// use.
+/// Returns whether a person must decide about the failover of a broker with a gray failure, because
+/// the diagnosis may be wrong or the failover may not help.
 ///
-/// That is more likely if the evidence is not certain, and if another broker has failed too:
-/// healthy brokers then have to catch up, and look slow. A follower that falls behind again and
-/// again would pause writes with each removal. These doubts end when writes have stood still for
-/// half of `replica.lag.time.max.ms`.
+/// Such a broker still works in part, so a wrong failover takes away something that clients use.
+/// There are three reasons for doubt:
+///
+/// - No majority of the nodes is certain of the failure.
+/// - Another broker has failed too. Healthy brokers then have to catch up, and look slow.
+/// - The broker is a slow follower again, soon after its last failover for that reason. Each
+///   removal from the ISRs would pause writes.
+///
+/// These doubts no longer count when writes have stood still for half of `replica.lag.time.max.ms`,
+/// because Kafka is then about to shrink the ISRs.
 fn is_gray_failover_doubtful(
     kind: FindingKind,
     broker: BrokerId,
@@ -376,8 +407,11 @@ fn is_gray_failover_doubtful(
     doubts_cause && !is_overdue
 }
 
-/// Returns whether partitions wait for another failed broker. Brokers that have been replaced do
-/// not count, and a rack whose brokers all have the same gray failure is one failure.
+/// Returns whether writes also wait for a failed broker other than `broker`.
+///
+/// A failed broker does not count if it leads nothing and holds up no ISR, as after its failover.
+/// Brokers of one rack that all have the gray failure `kind` count as one failure, unless they are
+/// more than `guard.blast_radius` allows.
 fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let unreachable = unreachable_brokers(context);
     let mut same_failure = BTreeSet::from([broker]);
@@ -411,8 +445,12 @@ fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext
         && (!has_rack || blast_radius_objection(&same_failure, context).is_some())
 }
 
-/// The canary partition of a suspected broker is left to a person if it could prove nothing, or if
-/// its failure would cost more than a pause.
+/// Returns whether a person must approve a failback that gives a canary partition to a suspected
+/// broker: one from which followers could not fetch, and which may not be repaired.
+///
+/// An approval is needed in two cases. If no client writes to the canary partition, it cannot show
+/// that followers fetch again. And if producers used `acks=1` during the failure, a canary
+/// partition that fails costs their records, and not only a pause.
 fn is_canary_doubtful(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let snapshot = context.snapshot;
     let mut first_moves = plan
@@ -455,8 +493,12 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     }
 }
 
-/// In a large cluster, a reading covers only some partitions. The others can be a minute old, and
-/// the checks of its age and its sources say nothing about them.
+/// Objects to a step that affects partitions which the newest reading of the metadata did not
+/// cover.
+///
+/// In a large cluster, a reading covers only some partitions. The leaders and ISRs of the others
+/// can be a minute old, and the guard's checks of the metadata's age and sources say nothing about
+/// them.
 fn check_partitions_are_read(step: &Step, snapshot: &Snapshot, objections: &mut Objections) {
     let scope = &snapshot.metadata_scope;
     let are_read = match &step.action {
@@ -504,12 +546,15 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
     }
 }
 
-/// A failover that arrives late sets the replicas that its partitions had. It would undo a
-/// failback, and turn a reassignment into the loss of replicas. If its failed broker is
-/// unregistered by then, that broker loses all of them.
+/// Objects to a plan that conflicts with an open request: a failover's reassignment request that
+/// got no response, and that a broker may still pass on to the controller.
 ///
-/// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5).
-/// Elections and cancels that respond to a failure do not wait.
+/// If that request arrives late, it sets the replicas that its partitions had when it was sent. It
+/// would undo a failback, and turn a reassignment into a loss of replicas. If the failed broker is
+/// unregistered by then, that broker loses its replicas of all these partitions.
+///
+/// So a conflicting plan waits until no broker can hold the request any more, for 30 minutes at
+/// most (decision 5). Elections and cancels that respond to a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     for status in context.snapshot.constraints.brokers.values() {
         for request in &status.open_requests {
@@ -527,7 +572,8 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
     }
 }
 
-/// Returns whether a plan must wait for an open request that names the partitions in `open`.
+/// Returns whether a plan must wait for a failover request that got no response and may still reach
+/// Kafka. `open` are the partitions that this request names.
 fn conflicts_with(plan: &Plan, open: &PartitionSet, context: &GuardContext<'_>) -> bool {
     plan.steps.iter().any(|step| match &step.action {
         Action::Unregister { broker } => open
@@ -567,15 +613,20 @@ fn check_origin(
             check_blast_radius(context, objections);
             check_maintenance(*broker, context, objections);
         }
-        // Only hold what is impossible or harmful, because the operator sees the cluster.
+        // A person has asked for these plans, and can see the cluster. So there is no failure to
+        // confirm, and only the other checks can hold such a plan.
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {}
-        // It ends harm that an earlier plan has caused.
+        // This plan cancels a removal of replicas that an earlier failover has caused. It is needed
+        // whatever state the brokers are in.
         Origin::UnwantedRemoval { .. } => {}
     }
 }
 
-/// A person has answered for a broker, and not for one list of partitions. So a rejection also
-/// holds for a plan that differs, for example because a topic was deleted.
+/// Objects to a failover, failback or isolation of a broker if a person has rejected one for that
+/// broker.
+///
+/// The person has decided about the broker, and not about one list of partitions. So the rejection
+/// also holds for a plan that differs, for example because a topic was deleted since.
 fn check_rejections(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     for (broker, purpose) in plan.purposes() {
         if context.snapshot.is_rejected(broker, purpose) {
@@ -616,11 +667,13 @@ fn check_failure(
     }
 }
 
-/// Objects unless more speaks against a broker than connections that are accepted and closed.
+/// Objects to the failover of a broker whose only sign of failure is that connections to it are
+/// accepted and then closed.
 ///
-/// A proxy does that if its broker is dead or has a new address. But so does a broker at its
-/// connection limit, which still serves the clients that are connected. So the broker must lag in
-/// the metadata log, or its busy partitions must have stopped growing.
+/// A proxy closes connections in this way if its broker is dead or has a new address. But so does a
+/// broker at its connection limit, which still serves the clients that are connected. So a second
+/// sign is needed: the broker lags in the metadata log, or its busy partitions have stopped
+/// growing.
 fn check_second_sign(
     broker: BrokerId,
     seems_dead: bool,
@@ -630,7 +683,9 @@ fn check_second_sign(
     let has_second_sign = match context.client_traffic(broker) {
         ClientTraffic::Stopped => true,
         ClientTraffic::Unknown | ClientTraffic::None => seems_dead,
-        // The broker may only pause. But it may also have died since these readings.
+        // The broker's partitions grew in the last readings. So if it lags in the metadata log, it
+        // may only be pausing. It counts as having died since these readings once Kafka has seen no
+        // sign of it for a second.
         ClientTraffic::Active(active_partitions) => {
             let has_died = seems_dead && context.has_stalled_for(broker, REPLICATED_WITHIN);
             if !has_died {
@@ -661,7 +716,8 @@ fn check_maintenance(broker: BrokerId, context: &GuardContext<'_>, objections: &
     }
 }
 
-/// Kafka refuses a list of replicas that names an unregistered or a cordoned broker.
+/// Objects to each of these brokers that is unregistered or cordoned (KIP-1066). Kafka refuses a
+/// list of replicas that names such a broker.
 fn check_named_brokers<'a>(
     brokers: impl IntoIterator<Item = &'a BrokerId>,
     context: &GuardContext<'_>,
@@ -677,7 +733,7 @@ fn check_named_brokers<'a>(
     }
 }
 
-/// Adds the objection if it applies to any partitions.
+/// Adds an objection that names these partitions, unless there are none.
 fn object_to(
     partitions: Vec<PartitionId>,
     objection: fn(PartitionSet) -> Objection,
@@ -688,13 +744,16 @@ fn object_to(
     }
 }
 
+/// Objects to the failover of an unreachable broker if clients still write to it, or if Tanist does
+/// not know that yet.
 fn check_client_traffic(
     plan: &Plan,
     broker: BrokerId,
     context: &GuardContext<'_>,
     objections: &mut Objections,
 ) {
-    // The nodes watch only the topics of users.
+    // The nodes measure client traffic only in users' topics. So a plan that moves only partitions
+    // of internal topics does not wait for that measurement.
     let topics = &context.snapshot.metadata.topics;
     let takes_user_partitions = plan
         .steps
@@ -715,7 +774,8 @@ fn check_client_traffic(
     }
 }
 
-/// Checks a precondition about a broker. `moves` checks those about partitions.
+/// Checks a precondition about a broker. The module `moves` checks the preconditions about
+/// partitions.
 fn check_precondition(
     expected: &Precondition,
     context: &GuardContext<'_>,
@@ -737,7 +797,8 @@ fn check_precondition(
             }
         }
         Precondition::Reachable(broker) => {
-            // A failback is never urgent, so a broker that lags has to wait.
+            // A failback is never urgent, so it also waits while the broker lags in the metadata
+            // log.
             if context.reachable_votes(*broker) < context.votes_needed()
                 || context.is_lagging(*broker)
             {

@@ -1,4 +1,10 @@
-//! One decision round: from a finding to a verdict, and to the audit records that follow from it.
+//! Decides what happens with a plan: Tanist runs it, asks a person, or only records it.
+//!
+//! On the path of a crash, the trio leader passes in each finding (the diagnosis of one broker)
+//! with its plan and the guard's ruling. This file opens or updates the broker's incident, and
+//! derives a verdict from the ruling, the mode and the language model's review. The verdict becomes
+//! an audit record, which `records.rs` proposes to Raft next. A verdict to act is called an intent:
+//! its plan runs once the audit record is committed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,30 +41,33 @@ use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
 use tanist_model::kafka::metadata::BrokerState;
 
-/// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup,
-/// and while a broker flaps, they take less.
+/// How long an `Unknown` or `ConflictingViews` finding must last before it opens an incident. Such
+/// findings also appear at startup and while a broker flaps, but then end sooner.
 const TRANSIENT_FINDING_GRACE: Duration = Duration::from_secs(2);
 
-/// The same for a broker that responds but lags in the metadata log. A burst of records, or a
-/// search for the new active controller, takes a quarter of a second. A broker session takes at
-/// least 3 s.
+/// How long a broker that responds must lag in the metadata log before that opens an incident. A
+/// healthy broker lags for a quarter of a second after a burst of metadata records, or while it
+/// looks for a new active controller. A broker's session lasts at least 3 s.
 const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
 
-/// How often `observe` mode records what it would do. The scores change a little in each round.
+/// The shortest time between two audit records in which mode `observe` says what it would do about
+/// an incident. The candidates' scores change a little in each round, and the plan can change too.
 const WOULD_ACT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a request for approval waits until the failure is classified. Kafka writes two metadata
-/// records per second, so that it takes longer only if the controllers are electing or unreachable.
+/// How long Tanist waits for the diagnosis of an unreachable leader before it asks for an approval
+/// without one. The diagnosis depends on whether the broker fetches new metadata records. Kafka
+/// writes two per second, so it takes longer only if the controllers are electing or unreachable.
 const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A plan that could run, with the guard's ruling.
+/// What the trio leader decides about: a plan with the guard's ruling, or a finding without a plan.
 #[derive(Debug, Clone)]
 pub(crate) enum Proposal {
     /// The plan that handles a finding, or the reason why there is none.
     FromFinding(EvaluatedFinding),
     /// A failback, a step of a change, or a plan that a person has asked for.
     Other(GuardedPlan),
-    /// A plan that waits for a person, and stands in for the newest one (`waiting_plan.rs`).
+    /// An earlier plan that already waits for an approval, and does the same as the newest plan. It
+    /// is kept so that people are not asked again (`waiting_plan.rs`).
     Earlier {
         waiting: GuardedPlan,
         newest: Box<Proposal>,
@@ -76,7 +85,11 @@ impl Proposal {
         })
     }
 
-    /// Returns the waiting plan with a new ruling, if it differs from this one but can stand in.
+    /// Returns a proposal that keeps the plan in `pending`, which waits for an approval, in place
+    /// of this newer plan. The guard checks the waiting plan again.
+    ///
+    /// Returns `None` if the two plans are identical or have different effects, or if the guard
+    /// holds the waiting plan and rules differently on the new one.
     pub(crate) fn earlier(
         &self,
         digest: PlanDigest,
@@ -89,7 +102,8 @@ impl Proposal {
             return None;
         }
 
-        // An objection to both plans, such as a pause, is no reason to ask again.
+        // If the guard holds both plans for the same reasons, such as a pause, keep the waiting
+        // plan. Replacing it would only ask people a second time.
         let ruling = guard(&pending.plan, self.finding(), snapshot, policy);
         if matches!(ruling, GuardRuling::Held(_)) && self.ruling() != Some(&ruling) {
             return None;
@@ -182,7 +196,8 @@ impl Proposal {
     }
 }
 
-/// For each broker, a finding that opens an incident only if it lasts, and when it began.
+/// For each broker, the kind of a finding that opens an incident only if it lasts, and the time at
+/// which it began.
 pub(crate) type TransientFindings = BTreeMap<BrokerId, (FindingKind, Timestamp)>;
 
 /// What one decision round reads and changes.
@@ -193,12 +208,13 @@ pub(crate) struct DecisionContext<'a, 'b> {
     pub(crate) records: &'a mut RecordWriter,
     pub(crate) memories: &'a mut IncidentMemories,
     pub(crate) transient_findings: &'a mut TransientFindings,
-    /// When the last plan of this trio leader ended.
+    /// When the last plan that this trio leader ran has ended. `None` if none has.
     pub(crate) plan_ended_at: Option<Timestamp>,
 }
 
 impl DecisionContext<'_, '_> {
-    /// Opens an incident for a finding, or decides what to do about the open one.
+    /// Handles the finding about one broker: opens or updates the broker's incident, and decides
+    /// about the finding's plan. Closes the incident if the broker has left the cluster.
     pub(crate) fn handle_finding(&mut self, evaluated: &EvaluatedFinding) {
         let finding = &evaluated.finding;
         let state = self.step.state;
@@ -221,9 +237,10 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        // The audit record of a new finding can end a rejection or a question about missing
-        // records. The guard has not seen that yet, so the decision is left to the round after that
-        // record.
+        // A person may have rejected this broker's failover, or been asked about the records that
+        // it would delete. The audit record of a new finding can end that rejection or question,
+        // but the guard has ruled before that record exists. So after writing such a record, leave
+        // the decision to a later round.
         let is_left_to_person = state
             .repair(finding.broker)
             .is_some_and(|repair| repair.fault_left_to_person.is_some());
@@ -235,9 +252,10 @@ impl DecisionContext<'_, '_> {
                 return self.withdraw_waiting_plans(id);
             }
 
-            // The new failure has attempts and a review of its own, but only once it is recorded.
-            // Before that, the planner also takes a broker that leads nothing for one that has
-            // returned to its ISRs.
+            // The new failure gets its own count of attempts and its own review, but only once its
+            // audit record is committed. Until then, the planner also mistakes a broker that leads
+            // nothing for one that has returned to its ISRs. So decide in this round only if none
+            // of that matters.
             if outage.attempts < ATTEMPTS_MAX
                 && !failovers_wait(self.step)
                 && finding.leaders_to_replace() > 0
@@ -248,8 +266,8 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        // After a plan, the broker looks different because of the plan, so the outage keeps its
-        // cause.
+        // A failover changes the signs that a broker shows, so a later finding does not replace the
+        // outage's cause. The exception is `LeaderUnreachable`, which is only a first diagnosis.
         let can_change = !outage.has_had_plan() || outage.cause == FindingKind::LeaderUnreachable;
         if outage.cause != finding.kind && can_change {
             let body = Body::IncidentReclassified {
@@ -276,13 +294,14 @@ impl DecisionContext<'_, '_> {
         self.decide(incident, &Proposal::FromFinding(evaluated.clone()));
     }
 
-    /// Returns whether the metadata was read before the last plan ended. A new plan would repeat
-    /// the last one.
+    /// Returns whether the metadata was read before the last plan ended. A plan made from that
+    /// metadata would repeat the last one, so the caller waits.
     ///
     /// Such metadata may still show the failed broker as the leader, and the needless plan could
-    /// use up an attempt (decision 6). The wait is short, because the trio leader requests a new
-    /// metadata when the outcome is committed. It ends after `metadata_age_max` at the latest: the
-    /// guard then says that the metadata is too old for any plan.
+    /// use up one of the failover's few attempts (decision 6). The wait is short, because the trio
+    /// leader requests new metadata when the last plan's outcome is committed. It ends after
+    /// `metadata_age_max` at the latest: the guard then says that the metadata is too old for any
+    /// plan.
     pub(crate) fn predates_last_plan(&self) -> bool {
         let Some(ended_at) = self.plan_ended_at else {
             return false;
@@ -293,8 +312,11 @@ impl DecisionContext<'_, '_> {
         self.snapshot.metadata_age > ended_ago && ended_ago < metadata_age_max
     }
 
-    /// Returns whether the partitions of a failed broker are about to be read. Without metadata,
-    /// the wait ends, so that the audit log says why Tanist does not act.
+    /// Returns whether a failover should wait until the metadata of the failed broker's partitions
+    /// has been read. In a large cluster, a reading covers only some partitions.
+    ///
+    /// The wait ends if Tanist has no recent metadata at all, so that the audit log can say why
+    /// Tanist does not act.
     pub(crate) fn awaits_partitions(&self, evaluated: &EvaluatedFinding) -> bool {
         let finding = &evaluated.finding;
         let is_unread = !self.snapshot.metadata_scope.covers_broker(finding.broker)
@@ -312,11 +334,12 @@ impl DecisionContext<'_, '_> {
                 .contains(&MissingData::ClusterMetadata)
     }
 
-    /// Returns whether a plan for the busy topics of one unreachable broker can run at once.
+    /// Returns whether the failover of one unreachable broker can begin with its busy topics,
+    /// before the metadata of its other topics has been read. A second plan then covers these.
     ///
-    /// People and the language model should judge a whole failover, and mode `observe` should show
-    /// one. A broker that still runs might get no second plan, because only its busy partitions
-    /// prove its failure.
+    /// A failover is not split if a person or the language model must judge it first, or in mode
+    /// `observe`, because they should see the whole plan. Nor is it split if the broker still runs.
+    /// Only the busy partitions prove the failure of such a broker, so it might get no second plan.
     fn may_begin_with_busy_topics(&self, evaluated: &EvaluatedFinding) -> bool {
         let planned = &evaluated.planned;
         let kind = evaluated.finding.kind;
@@ -333,8 +356,8 @@ impl DecisionContext<'_, '_> {
     }
 
     fn opens_incident(&mut self, finding: &Finding) -> bool {
-        // Operators know that a broker in maintenance is down. If it still is when the maintenance
-        // ends, they must know.
+        // Operators expect a broker in maintenance to be down, so it gets no incident. If it is
+        // still down when the maintenance ends, the incident opens then.
         let in_maintenance = &self.snapshot.constraints.maintenance;
         if in_maintenance.contains(&finding.broker) {
             return false;
@@ -342,7 +365,8 @@ impl DecisionContext<'_, '_> {
 
         let grace = match finding.kind {
             FindingKind::MetadataLagging => METADATA_LAG_GRACE,
-            // The nodes have a problem, and not this broker. They get one alert of their own.
+            // The broker responds, and is `Unknown` only because nodes abstain from voting. That is
+            // a problem of the Tanist nodes, which has an alert of its own.
             FindingKind::Unknown
                 if has_only_abstentions(finding) && self.responds_to_any_node(finding.broker) =>
             {
@@ -366,7 +390,8 @@ impl DecisionContext<'_, '_> {
         now.since(*since) >= grace
     }
 
-    /// Nodes that abstain count too, and so do late responses.
+    /// Returns whether any node gets responses from the broker, even late ones. Nodes that abstain
+    /// from voting count too.
     fn responds_to_any_node(&self, broker: BrokerId) -> bool {
         let report_age_max = self.step.options.policy.limits.report_age_max;
         self.snapshot
@@ -382,7 +407,9 @@ impl DecisionContext<'_, '_> {
         let state = self.step.state;
         let snapshot = self.snapshot;
 
-        // For example, a failback can restore a partition that has lost its replica on that broker.
+        // The plan affects partitions that the last reading of the metadata did not cover, so read
+        // the whole cluster first. For example, a failback can restore a partition that no longer
+        // has a replica on the recovered broker.
         if proposal.ruling().is_some_and(names_unread_partitions)
             && !snapshot.missing.contains(&MissingData::ClusterMetadata)
         {
@@ -399,7 +426,8 @@ impl DecisionContext<'_, '_> {
 
         let proposed = proposal.plan().map(|(_, digest)| digest);
         let executable = proposal.executable_plan();
-        // For a part of a joint plan, `record_waiting` does this.
+        // Withdraw the incident's older plans that wait for an approval. If this broker is covered
+        // by another broker's plan, `record_waiting` withdraws them instead.
         if !matches!(executable, Err(Inaction::InPlanFor(_))) {
             self.records.withdraw_superseded(state, incident, proposed);
         }
@@ -421,7 +449,8 @@ impl DecisionContext<'_, '_> {
             return;
         };
         match verdict {
-            // The wait counts from this audit record, so no limit on records may delay it.
+            // The wait for the review is timed from this audit record. So write it at once, and not
+            // through `record_inaction`, which can delay or skip audit records.
             DecidedAction::DoNothing(why @ Inaction::AwaitsReview) => {
                 return self.write_inaction(incident, proposal, why);
             }
@@ -435,9 +464,10 @@ impl DecisionContext<'_, '_> {
             .write(incident, Body::Decided(Box::new(decision)));
     }
 
-    /// Returns the verdict and the outcome of the review.
+    /// Returns what Tanist does with a plan, given the guard's ruling and the mode. Also returns
+    /// the outcome of the language model's review, if the verdict has one.
     ///
-    /// Returns nothing if the plan has to wait, or if the same verdict is already recorded.
+    /// Returns `None` if the plan has to wait, or if the same verdict is already recorded.
     fn verdict(
         &mut self,
         subject: PlanContext<'_>,
@@ -480,7 +510,9 @@ impl DecisionContext<'_, '_> {
         }
     }
 
-    /// Like [`Self::verdict`], for a plan that the guard allows, outside of `observe` mode.
+    /// Returns the verdict and the outcome of the review for a plan that the guard allows, in a
+    /// mode other than `observe`. Returns `None` if the plan has to wait, or if people were already
+    /// asked to approve it.
     fn allowed_verdict(
         &mut self,
         subject: PlanContext<'_>,
@@ -530,14 +562,16 @@ impl DecisionContext<'_, '_> {
         Some((action, Some(outcome)))
     }
 
-    /// Returns whether this plan would repeat the last one of its incident or change too soon.
+    /// Returns whether exactly this plan has just run for the incident or change `id`. The brokers'
+    /// metadata may not show its result yet, so it must not run again now.
     pub(crate) fn has_just_run(&self, id: IncidentId, plan: PlanDigest) -> bool {
         self.memories
             .get(&id)
             .is_some_and(|memory| memory.has_just_run(plan, self.step.now.at))
     }
 
-    /// Returns the verdict that asks for approval, unless people were already asked the same.
+    /// Returns the verdict that asks people to approve a plan. Returns `None` if the plan already
+    /// waits for an approval, and the ruling has no new obstacle that people must see.
     fn approval_verdict(
         &self,
         subject: PlanContext<'_>,
@@ -570,12 +604,15 @@ impl DecisionContext<'_, '_> {
         true
     }
 
-    /// Records why Tanist does not act, at first and then now and then.
+    /// Writes an audit record that says why Tanist does not act. While the reason stays the same,
+    /// only a short audit record repeats it from time to time.
     fn record_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
-        // The evidence is in the audit record of that plan. A copy for each broker of a rack would
-        // take megabytes.
+        // This broker has failed together with another one, whose plan covers both. The audit
+        // record of that plan has the evidence. Repeating it for each broker of a rack would take
+        // megabytes.
         if let Inaction::InPlanFor(other) = why {
-            // A plan that already runs for the other broker was made without this one.
+            // If a plan for the other broker is already running, it was made without this broker.
+            // The audit log must then not say that it covers this broker.
             let state = self.step.state;
             let has_missed_plan = state
                 .outage(other)
@@ -595,9 +632,10 @@ impl DecisionContext<'_, '_> {
             return self.write_inaction(incident, proposal, why);
         };
 
-        // Each node forgets a removed broker when it reads the metadata, perhaps before the trio
-        // leader does. The votes then end, but the audit record would say that Tanist waits for the
-        // broker.
+        // Record nothing about a broker that seems to have been removed from the cluster. Each node
+        // forgets such a broker when it reads the metadata, perhaps before the trio leader does.
+        // The nodes then stop voting on the broker, and the audit record would wrongly say that
+        // Tanist waits for it.
         if matches!(&why, Inaction::NothingToDo(kind) if kind.is_failure())
             && is_unlisted_and_silent(broker, self.snapshot)
         {
@@ -631,11 +669,11 @@ impl DecisionContext<'_, '_> {
             .write(incident, Body::Decided(Box::new(decision)));
     }
 
-    /// Closes an incident, unless a late request can still cost replicas. Tanist would forget where
-    /// they were.
+    /// Closes an incident, unless a request of its failover got no response and may still reach
+    /// Kafka. Such a late request can remove replicas, and Tanist must remember where they were.
     ///
-    /// The failed broker can be healthy again while another broker still holds the request of its
-    /// failover (decision 5). Without the outage, the trio leader would stop watching that request,
+    /// The failed broker can be healthy again while another broker still holds that request
+    /// (decision 5). If the incident were closed, the trio leader would stop watching the request,
     /// and the guard would no longer hold back changes of its partitions. The incident can close
     /// once `open_requests.rs` has recorded the end of the request.
     pub(super) fn close_incident(
@@ -644,7 +682,8 @@ impl DecisionContext<'_, '_> {
         broker: BrokerId,
         resolution: Resolution,
     ) {
-        // A broker of a recreated cluster has only the ID and the address of the failed one.
+        // If the brokers that respond belong to another Kafka cluster, the failed broker has not
+        // recovered. A broker of a recreated cluster only has the same ID and address.
         if self.snapshot.reaches_other_cluster() {
             return;
         }
@@ -686,9 +725,11 @@ fn names_unread_partitions(ruling: &GuardRuling) -> bool {
 fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
     let (broker, attempts_max) = match plan.origin {
         Origin::Finding { broker, .. } => (broker, ATTEMPTS_MAX),
-        // A failback has its own attempts.
+        // Failover and failback share one counter. Twice the limit leaves attempts for the
+        // failback, even if the failover has used all of its own.
         Origin::Failback { broker, .. } => (broker, 2 * ATTEMPTS_MAX),
-        // Tanist never gives up cancelling a removal.
+        // These plans have no limit of attempts. In particular, Tanist never gives up cancelling an
+        // unwanted removal of replicas.
         Origin::Undo { .. }
         | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
@@ -699,7 +740,8 @@ fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
         .is_some_and(|outage| outage.attempts >= attempts_max)
 }
 
-/// Returns whether a failover could run if the running plan gave way.
+/// Returns whether a failover could start soon if the running plan stopped: the guard holds it only
+/// for reasons that pass by themselves, it waits for no approval, and it has attempts left.
 pub(crate) fn waits_for_running_plan(evaluated: &EvaluatedFinding, state: &State) -> bool {
     let (Some((plan, digest)), Some(GuardRuling::Held(objections))) =
         (evaluated.planned.plan(), evaluated.planned.ruling())
@@ -707,7 +749,8 @@ pub(crate) fn waits_for_running_plan(evaluated: &EvaluatedFinding, state: &State
         return false;
     };
 
-    // An open request can last for half an hour, and ends no sooner if the running plan does.
+    // `OpenRequest` (an earlier failover request got no response) is temporary too. But it can last
+    // for half an hour, and stopping the running plan does not shorten it.
     let ends_soon = |objection: &Objection| {
         objection.is_temporary() && !matches!(objection, Objection::OpenRequest { .. })
     };
@@ -728,7 +771,8 @@ pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecidedAction {
 /// Returns whether a broker was removed: it is not registered, and no partition has a replica on
 /// it.
 ///
-/// If its process is still running, somebody has to restart or stop it, so the incident stays open.
+/// Returns `false` if the broker's process is still running. Somebody has to restart or stop it, so
+/// its incident must stay open.
 fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
     let metadata = &snapshot.metadata;
     let is_known = !snapshot.missing.contains(&MissingData::ClusterMetadata)
@@ -771,8 +815,8 @@ fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
     is_unlisted && !responds
 }
 
-/// Returns whether the failure will soon be classified. The plan then changes, and an approval of
-/// this one would be lost.
+/// Returns whether a leader has only just become unreachable, so that Tanist will soon know the
+/// cause. The plan changes with that diagnosis, and an approval of the present plan would be lost.
 fn awaits_classification(subject: PlanContext<'_>, health: &ClusterHealth) -> bool {
     let Some(finding) = subject.finding else {
         return false;
@@ -782,7 +826,8 @@ fn awaits_classification(subject: PlanContext<'_>, health: &ClusterHealth) -> bo
         && health.of(finding.broker).unreachable_for < CLASSIFICATION_TIMEOUT
 }
 
-/// Returns whether nodes abstain, and no node calls the broker unreachable.
+/// Returns whether at least one node abstains from voting, and no node votes that the broker is
+/// unreachable.
 fn has_only_abstentions(finding: &Finding) -> bool {
     has_ballot(finding, Ballot::Abstained) && !has_ballot(finding, Ballot::Unreachable)
 }
@@ -799,7 +844,7 @@ fn assignment_before(change: &ReplicaChange) -> OriginalAssignment {
     }
 }
 
-/// Returns a plan with only this step. Only a reassignment gets an undo.
+/// Returns a plan that consists of one step of a change. Only a reassignment gets an undo.
 pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
     let undo = match &step {
         ChangeStep::Reassign { partitions } => partitions.iter().map(assignment_before).collect(),
@@ -825,7 +870,9 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
     }
 }
 
-/// Records why a broker or a change has to wait, at first and then now and then.
+/// Writes an audit record that says why the incident or change `id` has to wait, and repeats it
+/// from time to time while the reason lasts. Also withdraws the plans that Tanist has offered for
+/// approval there.
 pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId, why: Inaction) {
     let state = round.step.state;
     let now = round.step.now.at;
@@ -836,7 +883,8 @@ pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
     let log = memory
         .inaction
         .get_or_insert_with(|| InactionLog::new(now, &why));
-    // A step of a change has run since, or a person has overridden the reason.
+    // A change forgets why it was held when one of its steps runs, or when a person overrides the
+    // reason. The same reason must then be recorded again.
     let change = state.changes.get(&ChangeId(id));
     let is_outdated = change.is_some_and(|change| change.held.is_none());
     let is_recorded = log.last_wrote(&why) && !is_outdated;

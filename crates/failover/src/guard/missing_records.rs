@@ -1,22 +1,39 @@
-//! The rule that no election deletes more records than [the
-//! limit](tanist_model::failover::missing_records).
+//! The guard's limit for the records that an election may delete.
 //!
-//! What counts depends on the old leader, and not on who has made the plan:
+//! A new leader may lack records that the old leader has acknowledged to producers with `acks=1`.
+//! These missing records are lost, because the other replicas truncate their logs to that of the
+//! new leader. On the path of a crash, `guard.rs` calls this file twice: for the whole plan before
+//! it is committed, and for each step just before it is sent.
 //!
-//! | the old leader | what counts |
+//! [The limit](tanist_model::failover::missing_records) has two parts. Each partition may lack one
+//! second of its earlier traffic, or ten records if that is more. What partitions lack beyond their
+//! own limits is the *excess*. It may add up to 1,000 records in a whole failover, failback or
+//! change.
+//!
+//! The guard has two figures for a follower. Its *missing records* are those in the leader's last
+//! reading that the follower is not known to have. Its *lag* is what it lacked just after a reading
+//! of the leader. Which figure counts depends on the state of the old leader, and not on who has
+//! made the plan:
+//!
+//! | the old leader | what counts against the limit |
 //! | --- | --- |
-//! | works | the new leader's lag, which is read again just before each step |
-//! | has a gray failure | the missing records |
-//! | does not respond | the missing records. While Kafka would still wait, so does a plan with too much lag |
-//! | has crashed | nothing, because Kafka would delete the same records. But the new leader's lag counts if Kafka's own choice cannot be read |
+//! | works | the new leader's lag; before each step, its missing records in a new reading |
+//! | has a gray failure (it responds, but writes fail) | the missing records |
+//! | does not respond | the missing records; in the first 10 s, too much lag also delays the plan |
+//! | has crashed | nothing, because Kafka's own failover would delete the same records |
 //!
-//! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
-//! the followers have caught up, or a person insists as in `fetching`. The same holds if the old
-//! leader cannot be read, and takes records or has taken some that no reading shows.
+//! After a crash, the new leader's lag does count if Tanist has no log end offset of the follower
+//! that Kafka would elect. That follower may have the records.
+//!
+//! Above the limit, a failover or an undo needs a person's approval. A failback or a change waits
+//! until the followers have caught up, or until a person overrides the wait (see `fetching.rs`).
+//! The same applies if the loss is unknown: Tanist cannot read the old leader's log end offsets,
+//! and that leader still takes records, or has taken some that no reading shows.
 //!
 //! An old leader also acknowledges `acks=1` records until it learns of the election, and then
-//! deletes them. Nothing limits that time if it is cut off from the controllers. So all plans but
-//! failovers also wait while it lacks the newest metadata.
+//! deletes them. Nothing limits that time if it is cut off from the controllers. So if an old
+//! leader takes records but lacks the newest metadata, a failback or a change waits, and an undo
+//! needs an approval. A failover does not wait for this reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,38 +49,55 @@ use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 
+/// What the limit for deleted records means for a whole plan.
 pub(super) enum LossRuling {
     WithinLimit,
+    /// The plan needs an approval, because it would delete too many records or an unknown number.
     LeftToPerson(BlockingFollowers),
+    /// The plan must not run now.
     Held(Objection),
 }
 
+/// The state of the broker that an election would replace as leader. The state decides which
+/// records count against the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OldLeader {
+    /// The broker serves producers as usual, although it may be slow as a follower.
     Works,
-    /// It has a gray failure, and its logs can still grow.
+    /// The broker responds and its logs can still grow, but its followers do not fetch from it.
     LacksFollowers,
-    /// It has another gray failure.
+    /// The broker has a failure that stops its writes, such as a stalled disk, but no majority of
+    /// the nodes sees it as unreachable.
     TakesNoRecords,
-    /// It has written more since its last reading, and may only be pausing.
+    /// The broker stopped responding less than 10 s ago. It may hold records that Tanist has not
+    /// seen, and it may come back.
     NewlyUnreachable,
-    /// Its last lag must not count for ever, or a broker that only its clients have lost would
-    /// never be replaced.
+    /// The broker has not responded for 10 s or more, and no node sees its partitions grow. Only
+    /// the missing records count now, and the followers' last lag no longer does. Otherwise that
+    /// lag would block the failover for ever if only clients have lost the broker, because Kafka
+    /// never fences such a broker.
     LongUnreachable,
+    /// The broker refuses connections, and Tanist has found that its process has ended.
     Crashed,
 }
 
-/// What new leaders lack in the partitions that exceed their own limits.
+/// A sum of the records that new leaders lack. It includes only partitions that lack more than
+/// their own limit allows.
 #[derive(Debug, Default)]
 struct Total {
     records: u64,
-    /// The part of `records` beyond these limits.
+    /// The part of `records` that is beyond the partitions' own limits.
     excess_records: u64,
-    /// The same part in earlier steps and plans of this failover, failback or change.
+    /// The excess records of the earlier steps and plans of the same failover, failback or change.
     earlier_excess_records: u64,
+    /// The followers that lack these records.
     followers: BTreeSet<BrokerId>,
 }
 
+/// Checks the elections of a whole plan against the limit for deleted records.
+///
+/// If the loss is too large or unknown, a failover or an undo needs a person's approval, and other
+/// plans are held.
 pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> LossRuling {
     let asks_person = matches!(plan.origin, Origin::Finding { .. } | Origin::Undo { .. });
     match (
@@ -81,8 +115,13 @@ pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> LossRuling 
     }
 }
 
-/// Returns the loss for which the failover of one of these leaders already waits for a person. If
-/// its size was unknown, a reading of the leader settles the question.
+/// Returns the loss of records about which a person was already asked, for a leader that this
+/// failover replaces.
+///
+/// The failover then still needs an approval, even if the present readings are within the limit.
+/// Otherwise it would start by itself just when replication recovers, or under a new trio leader
+/// that lacks the readings. There are two exceptions: the leader has crashed since, or the size of
+/// the loss was unknown and Tanist can now read the leader's log end offsets.
 fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
     let snapshot = context.snapshot;
     plan.failed_brokers()
@@ -98,22 +137,31 @@ fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingF
         })
 }
 
-/// What the elections of a plan or of one step would delete.
+/// The records that the elections of a plan, or of one step, would delete. It also names the old
+/// leaders for which that number is not known.
 #[derive(Debug, Default)]
 pub(super) struct PlanLoss {
+    /// The records that count against the limit.
     known: Total,
-    /// The lag behind leaders that are newly unreachable.
+    /// An estimate for old leaders that stopped responding less than 10 s ago: the new leaders'
+    /// missing records or their last lag, whichever is larger.
     likely: Total,
+    /// Old leaders that may hold records which no reading of their log end offsets shows.
     unread_leaders: BTreeSet<BrokerId>,
+    /// Old leaders that take records, and may learn of the election late because they are not known
+    /// to have the newest metadata. Empty for a failover.
     leaders_without_metadata: BTreeSet<BrokerId>,
-    /// A leader about which more will be known in some seconds.
+    /// An old leader for which the plan waits some seconds, until Tanist knows more about its
+    /// records.
     awaited_leader: Option<BrokerId>,
-    /// What new leaders lack although another follower has caught up with their cut-off leader.
+    /// The missing records of new leaders that are no longer the best choice: no follower fetched
+    /// from the old leader, but now another candidate has caught up with it.
     overtaken: Total,
 }
 
 impl PlanLoss {
-    /// Looks at the whole plan, or only at the step that is about to be sent.
+    /// Counts the records that the elections of `next_step` would delete, or those of the whole
+    /// plan if `next_step` is `None`.
     pub(super) fn of(plan: &Plan, next_step: Option<&Step>, context: &GuardContext<'_>) -> Self {
         let snapshot = context.snapshot;
         let metadata = &snapshot.metadata;
@@ -158,7 +206,9 @@ impl PlanLoss {
                     loss.unread_leaders.insert(leader);
                     continue;
                 }
-                // Until the read before a step, the follower's reading can be seconds older or newer.
+                // The regular readings of a leader and its follower can be seconds apart, so their
+                // difference says little. Count the measured lag instead. Just before a step, both
+                // are read together, and the missing records count.
                 OldLeader::Works if next_step.is_none() => {
                     loss.known.add(missing.lag_records, missing, follower);
                     continue;
@@ -193,7 +243,9 @@ impl PlanLoss {
                         loss.unread_leaders.insert(leader);
                     }
                 }
-                // It never responds to the read before a step, so that alone says nothing new.
+                // An unreachable leader never responds to the read just before a step, so its
+                // partitions always look outdated then. An outdated reading therefore counts only
+                // in the check of the whole plan.
                 OldLeader::LongUnreachable if is_outdated && next_step.is_none() => {
                     loss.unread_leaders.insert(leader);
                 }
@@ -202,8 +254,9 @@ impl PlanLoss {
             loss.known.add(missing.records, missing, follower);
         }
 
-        // Kafka elects when a reassignment has replaced the leader's replica. Tanist cannot choose
-        // that moment, but it begins no such reassignment while the next leader lags.
+        // If a reassignment removes the leader's replica, Kafka itself elects a new leader once the
+        // added replicas are in sync. Tanist cannot choose that moment. So it counts the next
+        // leader's present lag, and does not begin the reassignment if that lag is too large.
         for change in steps.iter().flat_map(additions) {
             if let Some(leader) = metadata
                 .partitions
@@ -220,19 +273,25 @@ impl PlanLoss {
         loss
     }
 
-    /// Adds records that earlier steps or plans have used of the limit.
+    /// Adds the excess records of earlier steps or plans, which leave less of the limit for these
+    /// elections.
     pub(super) fn add_earlier_excess(&mut self, records: u64) {
         let earlier = &mut self.known.earlier_excess_records;
         *earlier = earlier.saturating_add(records);
     }
 
-    /// Returns how much of the limit these elections use.
+    /// Returns how many records these elections would delete beyond the limits of their partitions.
     pub(super) fn excess_records(&self) -> u64 {
         self.known.excess_records
     }
 
-    /// `approved` is the cause that a person has accepted with this plan. Only one who has seen a
-    /// number lifts the limit.
+    /// Returns an objection if the elections would delete too many records or an unknown number, or
+    /// must wait for a reading.
+    ///
+    /// `approved` is the obstacle that a person was shown before approving the plan. For a step of
+    /// a change, the accepted obstacles are in the plan's origin instead. An approval that was
+    /// given with the number of lost records lifts the limit, and also covers a leader that cannot
+    /// be read. An approval of an unknown loss does not lift the limit.
     pub(super) fn objection(
         self,
         plan: &Plan,
@@ -243,7 +302,8 @@ impl PlanLoss {
             _ => approved == Some(cause),
         };
         let accepts_missing_records = is_accepted(ElectionObstacle::MissingRecords);
-        // A plan is approved with one cause, and both of these mean a loss of unknown size.
+        // An approval names only one obstacle. Both of these obstacles mean a loss of unknown size,
+        // so an approval of either covers the other.
         let accepts_unknown_loss = is_accepted(ElectionObstacle::UnreadLeader)
             || is_accepted(ElectionObstacle::LeaderLacksMetadata);
         let wait_for = |cause, brokers, records| {
@@ -254,8 +314,10 @@ impl PlanLoss {
             }))
         };
 
-        // The network may have been repaired while the plan waited. A person has accepted the loss of
-        // records that no follower had, and not of those that another choice would now keep.
+        // No approval covers the records in `overtaken`. The network may have been repaired while
+        // the plan waited, so that another follower has caught up. The person has accepted the loss
+        // of records that no follower had, and not of records that another new leader would now
+        // keep.
         if self.overtaken.exceeds_limit() {
             wait_for(
                 ElectionObstacle::MissingRecords,
@@ -289,8 +351,9 @@ impl PlanLoss {
 
 /// Returns whether Tanist has no log end offset of the follower that Kafka would elect by itself.
 ///
-/// Tanist cannot choose such a follower. It may only be slow to respond, and have all the records
-/// that Tanist's choice lacks.
+/// Tanist cannot elect a follower without a log end offset. But that follower may only be slow to
+/// respond, and have all the records that Tanist's choice lacks. Tanist's failover would then
+/// delete records that Kafka's own failover would keep.
 fn is_kafkas_choice_unread(id: &PartitionId, plan: &Plan, context: &GuardContext<'_>) -> bool {
     let snapshot = context.snapshot;
     let Some(partition) = snapshot.metadata.partitions.get(id) else {
@@ -315,8 +378,11 @@ fn choices_by_partition(plan: &Plan) -> BTreeMap<PartitionId, &LeaderChoice> {
         .collect()
 }
 
-/// Returns whether a follower that the plan could have chosen instead is within the limit of its
-/// partition.
+/// Returns whether a candidate for this partition has caught up with `leader`, so that it lacks no
+/// more records than the partition's own limit.
+///
+/// Candidates do not count if they rank below `chosen` whatever their lag, for example because
+/// their whole rack is failing.
 fn has_rival_caught_up(
     id: &PartitionId,
     leader: BrokerId,
@@ -347,8 +413,11 @@ fn has_rival_caught_up(
         .any(|missing| missing.records <= missing.limit_records)
 }
 
-/// Returns how much of the limit the earlier plans of the same failover, failback or change have
-/// used. A failover of several brokers adds its whole sum to the outage of each.
+/// Returns how many excess records the earlier plans of the same failover, failback or change have
+/// deleted. All these plans share one limit.
+///
+/// A failover of several brokers adds its whole excess to the outage of each broker. So this
+/// function takes the largest of their values, and not the sum.
 fn excess_of_earlier_plans(plan: &Plan, context: &GuardContext<'_>) -> u64 {
     let snapshot = context.snapshot;
     let excess_of = |broker| snapshot.outage(broker).map(|outage| outage.excess_records);
@@ -366,6 +435,7 @@ fn excess_of_earlier_plans(plan: &Plan, context: &GuardContext<'_>) -> u64 {
     excess.unwrap_or(0)
 }
 
+/// Returns the step's reassignments that add a replica to a partition.
 fn additions(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
     let partitions = match &step.action {
         Action::Change(ChangeStep::Reassign { partitions }) => partitions.as_slice(),
@@ -374,10 +444,13 @@ fn additions(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
     partitions.iter().filter(|change| change.adds_replicas())
 }
 
-/// Objects to an early failover of a broker that Kafka would keep, while any of its followers lags.
+/// Objects to a failover if a broker has been unreachable for less than 10 s, does not lag in the
+/// metadata log, and its followers lag beyond the limit. All followers count here, and not only the
+/// new leaders.
 ///
-/// In a new leader epoch, writes with acks=all pause until the slowest follower has fetched, and
-/// again for the failback. A short fault of the client network costs less.
+/// Kafka would keep such a broker as leader, and the fault may be a short one in the clients'
+/// network. After an election, writes with `acks=all` pause until the slowest follower has fetched,
+/// and they pause again for the failback. Waiting for a short fault to end costs less.
 fn lag_objection(plan: &Plan, context: &GuardContext<'_>) -> Option<Objection> {
     let mut lag = Total::default();
     for (broker, _) in plan.failed_brokers() {
@@ -403,7 +476,8 @@ fn lag_objection(plan: &Plan, context: &GuardContext<'_>) -> Option<Objection> {
 fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldLeader {
     let in_plan = plan.failed_brokers().find(|(failed, _)| *failed == broker);
     let Some(unreachable_for) = context.unreachable_for(broker) else {
-        // The first steps of a failover can end the signs of the failure.
+        // The first steps of a failover can end the signs of a gray failure. So the failure that
+        // the plan names counts too, and not only the present votes.
         let fails_as = |matches: fn(FindingKind) -> bool| {
             in_plan.is_some_and(|(_, kind)| matches(kind))
                 || context.gray_votes(broker, |seen| matches(seen.kind)) >= context.votes_needed()
@@ -426,7 +500,7 @@ fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldL
     } else if unreachable_for < FENCED_WITHIN {
         OldLeader::NewlyUnreachable
     } else if let ClientTraffic::Active(_) = context.client_traffic(broker) {
-        // Only Tanist has lost it.
+        // The broker's partitions still grow, so producers reach it although Tanist does not.
         OldLeader::Works
     } else {
         OldLeader::LongUnreachable
@@ -434,6 +508,8 @@ fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldL
 }
 
 impl Total {
+    /// Adds the `records` that a follower lacks in one partition, unless they are within that
+    /// partition's own limit.
     fn add(&mut self, records: u64, missing: MissingRecords, follower: BrokerId) {
         if records > missing.limit_records {
             self.records = self.records.saturating_add(records);
@@ -444,8 +520,11 @@ impl Total {
         }
     }
 
-    /// Elections that stay within the limits of their partitions always pass, also after a person
-    /// has let an earlier plan delete more.
+    /// Returns whether the excess records are more than earlier steps and plans have left of the
+    /// limit.
+    ///
+    /// Elections without any excess always pass, even if a person has let an earlier plan delete
+    /// more than the limit.
     fn exceeds_limit(&self) -> bool {
         self.excess_records > EXCESS_RECORDS_MAX.saturating_sub(self.earlier_excess_records)
     }
