@@ -1,8 +1,14 @@
-//! The running plan: sends its steps one after the other, then verifies in Kafka what they did.
+//! Runs a plan on the trio leader: sends its steps one after the other, and then reads Kafka's
+//! metadata to verify what they did (the read-back).
 //!
-//! It decides nothing. The plan and the results of the steps determine which step is next. If a
-//! step fails, the plan stops, and the trio leader makes a new plan from a new snapshot (invariant
-//! 9).
+//! On the path of a crash, the plan arrives here when Raft has committed its intent, the audit
+//! record that announces it (`records.rs`). The guard checks each step again. The step then leaves
+//! the controller as `Effect::Apply`, and `step_sender.rs` in `kafka_operations` sends it to Kafka.
+//!
+//! This file does not choose what to change. The plan and the results of its steps determine which
+//! step is next. If a step fails, the plan stops, and the trio leader makes a new plan from a new
+//! snapshot (invariant 9). The numbered invariants are in `ARCHITECTURE.md`, and the numbered
+//! decisions in `docs/internals/decisions`.
 
 mod lag_read;
 mod loss_count;
@@ -38,28 +44,31 @@ use tanist_model::kafka::lost_records::EpochEndsReading;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 use verification::{MissingEffects, missing_effects, outcome_status};
 
-/// How often the trio leader reads the result back until it is as planned.
+/// How long the trio leader waits before it reads Kafka's metadata again, if the sent steps are not
+/// verified yet.
 pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// When the trio leader stops reading the result back. Kafka's own failover would have ended by
-/// then.
+/// How long the trio leader normally reads Kafka's metadata to verify the sent steps. If the
+/// metadata still does not show their effects, the plan ends (decision 5).
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for a change that lacks a response: to its step, or of the second broker that should
-/// show the result. The change continues from what the metadata shows.
+/// Replaces `VERIFY_TIMEOUT` for a change that a person requested, if a response is missing:
+/// Kafka's response to the step, or the metadata of the second broker that should show the result.
+/// The next plan of the change continues from what the metadata shows.
 const CHANGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy
-/// machine with thousands of partitions, they take more than 5 s. Another plan would then be based
-/// on outdated metadata.
+/// Replaces `VERIFY_TIMEOUT` if Kafka has responded to all sent steps with success, but the
+/// brokers' metadata does not show the result yet. On a busy machine with thousands of partitions,
+/// brokers need more than 5 s for that. If the plan ended earlier, the next one would be based on
+/// outdated metadata.
 const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long after the removal of a broker the first read-back starts, for each changed partition.
-/// Before that, hardly any has its new leader, and a read-back costs the brokers time that they
-/// need for the failover.
+/// How long the trio leader waits before it first reads Kafka's metadata to verify a removal from
+/// the ISRs, for each partition in the plan's largest step. Earlier, hardly any partition has its
+/// new leader, and the read would cost the brokers time that they need for the failover.
 const READ_BACK_DELAY_PER_PARTITION: Duration = Duration::from_millis(1);
 
-/// The limits of that delay.
+/// The limits of the whole delay that `READ_BACK_DELAY_PER_PARTITION` adds up to.
 const READ_BACK_DELAY_MIN: Duration = Duration::from_millis(150);
 const READ_BACK_DELAY_MAX: Duration = Duration::from_secs(1);
 
@@ -69,38 +78,47 @@ pub(super) struct PlanExecution {
     pub(super) incident: IncidentId,
     pub(super) digest: PlanDigest,
     pub(super) plan: Plan,
-    /// The term in which the intent was committed.
+    /// The Raft term in which the plan's intent, the audit record that announces it, was committed.
     term: Term,
-    /// The failed brokers, if the plan handles findings.
+    /// The failed brokers that the plan acts against. Empty for other plans, such as a failback.
     pub(super) failed: BTreeSet<BrokerId>,
     pub(super) began_at: Timestamp,
     /// No step is sent after this time.
     valid_until: Timestamp,
-    /// How long the intent and each extension are valid after they were proposed.
+    /// How long steps may be sent after the trio leader has proposed the plan's intent to Raft.
+    /// Each extension of the intent grants this time again.
     valid_for: Duration,
-    /// How long the commit of the intent or of its last extension took.
+    /// How long Raft took to commit the plan's intent, or its last extension.
     commit_time: Duration,
-    /// The last step that got an extension because of a slow commit.
+    /// The last step that got a second try, because a slow Raft commit had used up its time limit.
+    /// A step gets only one such try.
     retried_step: Option<u16>,
     /// The results of the finished steps.
     step_outcomes: Vec<StepOutcome>,
-    /// Kafka's words about the step that has just ended.
+    /// The error message with which the step that has just ended was refused, if any. `finish_step`
+    /// moves it into `step_outcomes`.
     kafka_message: Option<String>,
-    /// The requests of the finished steps that can still change Kafka.
+    /// The fast failover requests of finished steps that can still remove replicas, for example
+    /// because a broker has not responded and may forward the request later.
     open_requests: Vec<OpenRequest>,
-    /// How many steps were verified in Kafka.
+    /// How many entries of `step_outcomes`, counted from the first, are verified in Kafka's
+    /// metadata.
     steps_verified: usize,
     phase: ExecutionPhase,
     timeline: Vec<TimelineEntry>,
-    /// When a node first suspected the broker. The timeline starts here.
+    /// When a node first suspected that the broker had failed. The times in `timeline` count from
+    /// here.
     pub(super) suspected_at: Timestamp,
-    /// Whether Tanist cannot replace a failed broker until this plan has ended.
+    /// Whether the failover of another broker waits for this plan to end. Only one plan runs at a
+    /// time.
     delays_a_failover: bool,
-    /// The read for the next step, once it has begun.
+    /// The read of log end offsets that precedes the next step. `None` if it has not begun, or if
+    /// the step needs none.
     lag_read: Option<LagRead>,
     loss_budget: LossBudget,
     loss_count: LossCount,
-    /// The brokers whose throttles the planner knew to be below their traffic.
+    /// The brokers whose follower replication throttle was known to be below their traffic when the
+    /// plan was made.
     known_throttles: BTreeSet<BrokerId>,
 }
 
@@ -110,21 +128,26 @@ enum ExecutionPhase {
     Next,
     ReadingLag,
     AwaitingStep(OperationId),
-    /// The brokers apply the steps with the busiest partitions, until this time.
+    /// The steps with the busiest partitions are sent. The next step waits until this time, so that
+    /// the brokers apply those partitions first.
     HeadStart(Timestamp),
-    /// The result is read back from Kafka: now, if there is an operation, or else when it is due.
+    /// The trio leader reads Kafka's metadata to verify the sent steps. `operation` is the read in
+    /// progress. If it is `None`, the next read starts at `due_at`.
     Verifying {
         operation: Option<OperationId>,
         since: Timestamp,
         due_at: Timestamp,
     },
-    /// The first partition of a failback has moved at this time. `failover/canary.rs` judges its
-    /// new leader.
+    /// A failback has given the recovered broker one canary partition, and verified that move at
+    /// this time. The other steps wait until `failover/canary.rs` has judged whether followers
+    /// fetch from the broker.
     AwaitingCanary(Timestamp),
-    /// The audit record that extends the intent is being committed.
+    /// The next step waits until Raft has committed the audit record that gives the plan a new time
+    /// limit.
     AwaitingExtension,
     Extended,
-    /// All steps are verified, and the new leaders are asked what they have deleted.
+    /// All steps are verified. The trio leader asks the new partition leaders where the previous
+    /// leader epoch ends in their logs, to count the records that the elections have deleted.
     CountingLoss {
         since: Timestamp,
         due_at: Timestamp,
@@ -133,7 +156,8 @@ enum ExecutionPhase {
 }
 
 impl PlanExecution {
-    /// Starts a plan whose intent is committed. The commit took `commit_time`.
+    /// Starts a plan whose intent, the audit record that announces it, is committed. Raft needed
+    /// `commit_time` for that.
     #[expect(
         clippy::too_many_arguments,
         reason = "the plan, its identity and its times come from different sources"
@@ -192,8 +216,8 @@ impl PlanExecution {
         execution
     }
 
-    /// Continues as far as the present facts allow. Returns the audit record that the plan needs
-    /// before it can continue.
+    /// Continues the plan if it has nothing to wait for. Returns an audit record if the caller must
+    /// commit one: an extension of the plan's time limit, or the plan's outcome.
     pub(super) fn advance(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
         let now = context.now.at;
         match self.phase {
@@ -211,9 +235,11 @@ impl PlanExecution {
             }
             ExecutionPhase::ReadingLag => self.continue_after_lag_read(context),
             ExecutionPhase::AwaitingCanary(since) => self.continue_after_canary(context, since),
-            // The busy partitions of another failed broker matter more than the idle ones of this
-            // plan. The next plan takes them up, unless the failure is gray: without its busy
-            // partitions, it shows no signs.
+            // This plan has moved its busiest partitions, and the failover of another broker waits.
+            // The busy partitions of that broker matter more than the idle ones that are left here.
+            // So this plan stops, and a later plan moves the rest. A plan for a gray failure does
+            // not stop: without its busy partitions, the broker shows no sign of the failure, so no
+            // later plan would come.
             ExecutionPhase::HeadStart(_)
                 if self.delays_a_failover && self.handles_only_failures() =>
             {
@@ -221,14 +247,16 @@ impl PlanExecution {
                 let status = StepStatus::NotSent(NotSentReason::PreconditionFailed);
                 self.stop(context, number, status)
             }
-            // The time limit of the intent has passed by now, so the next step needs one of its own
-            // (decision 2). The steps before are not read back, because the brokers are busy. Kafka
-            // has responded to them, and the next step changes other partitions. The read-back at
-            // the end covers them all.
+            // The brokers have had their time for the busiest partitions. The plan's time limit has
+            // passed meanwhile, so the next step needs an extension (decision 2). The earlier steps
+            // are not verified now, because the brokers are busy. That is safe because Kafka has
+            // responded to them, and the next step changes other partitions. The verification at
+            // the end of the plan covers all steps.
             ExecutionPhase::HeadStart(until) if now >= until => Some(self.extend()),
-            // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It
-            // does not change Kafka's metadata, so it can go on beside the failover of another
-            // broker.
+            // The operator's `isolate.command` is running, and the failover of another broker waits
+            // for this plan (invariant 9). The command can take many seconds, so the plan ends
+            // without its result. The command does not change Kafka's metadata, so it can keep
+            // running during that failover.
             ExecutionPhase::AwaitingStep(_)
                 if self.plan.isolated_broker().is_some() && self.delays_a_failover =>
             {
@@ -250,8 +278,8 @@ impl PlanExecution {
             .all(|(_, kind)| kind.is_failure())
     }
 
-    /// Lets the next steps be sent, because the audit record that extends the intent is committed.
-    /// The commit took `commit_time`.
+    /// Sets a new time limit and lets the next steps be sent. Called when Raft has committed the
+    /// audit record that `extend` returned, which took `commit_time`.
     pub(super) fn extended(
         &mut self,
         now: Timestamp,
@@ -266,7 +294,8 @@ impl PlanExecution {
         }
     }
 
-    /// Takes the result of the step that was sent.
+    /// Handles the result of the step that was sent, and ignores results of other operations.
+    /// Returns an audit record if the caller must commit one.
     pub(super) fn step_finished(
         &mut self,
         context: &mut StepContext<'_>,
@@ -279,7 +308,8 @@ impl PlanExecution {
 
         let number = self.next_step()?.number;
         match result.status {
-            // The actuator had the step, but has kept it back.
+            // The timeline already lists the step as sent, but the step sender has not sent it to
+            // Kafka. Remove that entry.
             StepStatus::NotSent(_)
             | StepStatus::DryRun
             | StepStatus::Refused(StepRefusal::Stale) => self
@@ -305,10 +335,10 @@ impl PlanExecution {
                 self.phase = ExecutionPhase::Next;
                 None
             }
-            // Kafka may have applied the step, or a broker may still hold the request. Sending it
-            // again could undo a change that somebody has made meanwhile (decision 5), and the next
-            // step may depend on it. So send nothing else before the read-back shows the step. If
-            // it never does, the outcome is unknown.
+            // Without a response, Kafka may have applied the step, or a broker may still hold the
+            // request. Sending the step again could undo a change that somebody has made meanwhile
+            // (decision 5), and the next step may depend on this one. So send nothing else until
+            // Kafka's metadata shows the step's effect. If it never does, the outcome is unknown.
             StepStatus::NoResponse => {
                 self.finish_step(number, result.status);
                 self.verify(context)
@@ -320,7 +350,8 @@ impl PlanExecution {
         }
     }
 
-    /// Compares what the brokers show with what the sent steps should have changed.
+    /// Compares the metadata that the brokers have returned with what the sent steps should have
+    /// changed. Then schedules another read, continues the plan, or ends it.
     pub(super) fn receive_read_back(
         &mut self,
         context: &mut StepContext<'_>,
@@ -341,11 +372,11 @@ impl PlanExecution {
             return None;
         }
 
-        // Each broker responds from its own copy of the metadata, which may be behind. A missing
-        // effect therefore does not prove that a step has failed, and the trio leader reads again
-        // until a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a
-        // new plan would be based on the same old metadata. But no other plan can run meanwhile
-        // (invariant 9), so the shorter timeout applies if another failover is waiting.
+        // Each broker responds from its own metadata cache, which may be behind. A missing effect
+        // therefore does not prove that a step has failed, and the trio leader reads again until a
+        // timeout (decision 5). It waits longer if Kafka has responded to the steps with success,
+        // because a new plan would be based on the same old metadata. But no other plan can run
+        // meanwhile (invariant 9), so the longer timeout does not apply if a failover is waiting.
         let missing = self.missing_effects(&result.metadata_views);
         let shows_result = missing.as_ref().is_some_and(MissingEffects::is_complete);
         let is_verified = result.is_complete() && shows_result;
@@ -364,8 +395,10 @@ impl PlanExecution {
         let timeout = if is_late {
             LATE_METADATA_TIMEOUT
         } else if lacks_a_response && self.must_give_way() {
-            // The response may have been lost with the failed broker. The step is not sent again,
-            // and each step of the failover reads its partitions anew.
+            // A response is missing, and a failover waits for this plan. The response may have been
+            // lost with the broker that has failed, so stop waiting for it. That is safe because
+            // the step is not sent again, and each step of the failover reads its partitions again
+            // before it changes them.
             Duration::ZERO
         } else if lacks_a_response && matches!(self.plan.origin, Origin::Change { .. }) {
             CHANGE_RESPONSE_TIMEOUT
@@ -382,7 +415,8 @@ impl PlanExecution {
         }
 
         match missing {
-            // The next step could cost more replicas.
+            // A fast failover has removed replicas from the failed broker, instead of only
+            // shrinking the ISRs. End the plan, because its next step could remove more.
             Some(missing) if missing.has_lost_replicas() => {
                 self.mark_verified();
                 Some(self.finish_without(&missing))
@@ -402,7 +436,8 @@ impl PlanExecution {
         }
     }
 
-    /// Ends the plan although these effects are missing.
+    /// Ends the plan although Kafka's metadata does not show the effects in `missing`, and corrects
+    /// the results of those steps.
     fn finish_without(&mut self, missing: &MissingEffects) -> Body {
         self.retract_refused(missing);
         for (step, partitions) in &missing.pending {
@@ -433,8 +468,9 @@ impl PlanExecution {
     fn send_step(&mut self, context: &mut StepContext<'_>, step: &Step) -> Option<Body> {
         let now = context.now.at;
 
-        // A step whose time ends between its two requests has an unknown outcome, and stops the plan.
-        // So a later step that has less than half of the time waits for an extension.
+        // Some steps need two requests, such as a reorder of replicas and an election. If the time
+        // limit passes between them, the outcome is unknown and the plan stops. So if earlier steps
+        // have left less than half of the time, this step waits for a new time limit.
         let time_left = self.valid_until.since(now);
         let can_be_extended = self.unverified().next().is_some();
         if time_left.is_zero() || (can_be_extended && time_left < self.valid_for / 2) {
@@ -452,9 +488,9 @@ impl PlanExecution {
         // The plan was made before its commit. Since then, an operator may have paused Tanist, or
         // the failed broker may have responded again. So the guard checks the step against a new
         // snapshot (invariant 3). The metadata in that snapshot can be as old as
-        // `metadata_age_max`, and may show a replica that has left the ISR. That is acceptable
-        // because the actuator reads the partitions again before it moves their leaders (invariant
-        // 7).
+        // `metadata_age_max`, and may show a replica as in sync that has left the ISR. That is
+        // acceptable because the step sender reads the partitions again before it moves their
+        // leaders (invariant 7).
         let mut snapshot = context.assemble();
         if let Some(read) = &self.lag_read {
             let without_response = read.without_response(context);
@@ -507,8 +543,12 @@ impl PlanExecution {
         None
     }
 
-    /// Returns whether a step of a failover would begin a leader epoch under a throttle that its plan
-    /// did not know. The actuator notices a lower rate only once, in an earlier step.
+    /// Returns whether a step of a failover would begin a new leader epoch in a partition whose
+    /// replication throttle is too low for the traffic, although the plan did not know that. The
+    /// throttle could keep a follower from fetching from the new leader.
+    ///
+    /// The step sender checks throttles too, but only against its own last reading. Once an earlier
+    /// step has read the lower rate, the step sender no longer sees it as new.
     fn meets_new_throttle(&self, step: &Step, snapshot: &Snapshot) -> bool {
         if self.failed.is_empty() {
             return false;
@@ -537,7 +577,8 @@ impl PlanExecution {
             return self.must_give_way().then(|| self.give_way());
         }
 
-        // A slow read has taken time that the step needs for its own requests.
+        // Reading the log end offsets was slow, and has used time that the step needs for its own
+        // requests. Get a new time limit first.
         if context.now.at.since(read.began_at) > VERIFY_INTERVAL {
             return Some(self.extend());
         }
@@ -546,7 +587,8 @@ impl PlanExecution {
     }
 
     fn verify(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
-        // Kafka's metadata does not show what the command has done.
+        // An isolation runs the operator's `isolate.command`. Kafka's metadata does not show what
+        // that command has done, so there is nothing to verify.
         if self.plan.isolated_broker().is_some() {
             return Some(self.finish(None));
         }
@@ -574,7 +616,8 @@ impl PlanExecution {
             due_at: now,
         };
 
-        // Only brokers that follow the metadata log can confirm a result.
+        // Do not ask brokers that have failed, are unreachable or lag in the metadata log. Their
+        // metadata may be too old to show the result.
         let unhealthy = context.observations.tracker.unhealthy_brokers(now);
         let excluded = self.failed.iter().copied().chain(unhealthy).collect();
         context.effects.push(Effect::ReadBack {
@@ -584,8 +627,8 @@ impl PlanExecution {
         });
     }
 
-    /// Returns the topics of the unverified steps, or none if one of these steps does not name its
-    /// partitions. The read-back then covers the whole cluster.
+    /// Returns the topics whose metadata must be read to verify the sent steps. Returns an empty
+    /// set, which stands for the whole cluster, if one of these steps does not name its partitions.
     fn topics_to_verify(&self) -> BTreeSet<TopicId> {
         let mut topics = BTreeSet::new();
         for step in self
@@ -630,7 +673,8 @@ impl PlanExecution {
 
             self.loss_count.ask(context.effects);
 
-            // The canary partition is watched once this node's metadata shows the new leader.
+            // The check of the canary partition begins only when this node's metadata shows its new
+            // leader, so request the metadata now.
             context
                 .effects
                 .push(Effect::Probe(ProbeRequest::ClusterMetadata {
@@ -645,13 +689,15 @@ impl PlanExecution {
             return self.count_loss(context, context.now.at, context.now.at);
         }
 
-        // The plan may have to give way before its last step.
+        // Begin to count the records that the elections have deleted so far. The plan may have to
+        // end early for a failover, and would then not reach the count after its last step.
         self.loss_count.ask(context.effects);
         Some(self.continue_or_finish())
     }
 
-    /// Ends the plan once its loss is counted. A new leader that does not respond soon, or a
-    /// failover that waits, leaves the count incomplete.
+    /// Asks the new partition leaders how many records the elections have deleted, and ends the
+    /// plan when all have responded. The plan ends with an incomplete count after
+    /// `REPLICATED_WITHIN`, or at once if a failover waits for it.
     fn count_loss(
         &mut self,
         context: &mut StepContext<'_>,
@@ -691,7 +737,8 @@ impl PlanExecution {
         }
     }
 
-    /// Returns the status of the broker that gets its leadership back through this plan.
+    /// Returns the status of the broker that gets its leadership back through this plan. Returns
+    /// `None` unless the plan is a failback or an undo.
     fn recovering_broker<'a>(&self, context: &StepContext<'a>) -> Option<&'a BrokerStatus> {
         if !returns_leadership(&self.plan.origin) {
             return None;
@@ -701,8 +748,9 @@ impl PlanExecution {
         context.state.brokers.get(&broker)
     }
 
-    /// Continues only if the broker's canary partition has passed. If the plan has to end before,
-    /// the canary partition is still judged.
+    /// Continues a failback once followers fetch the canary partition from the recovered broker,
+    /// and ends the plan if they do not. The plan also ends if a failover waits or the result is
+    /// overdue. `failover/canary.rs` then still judges the partition.
     fn continue_after_canary(
         &mut self,
         context: &StepContext<'_>,
@@ -724,12 +772,14 @@ impl PlanExecution {
         Some(self.continue_or_finish())
     }
 
-    /// Returns whether a failover waits for this plan, while no client does.
+    /// Returns whether this plan should end early, because a failover waits for it and the plan
+    /// itself is not urgent: it is a failback, an undo or a requested change.
     fn must_give_way(&self) -> bool {
         self.delays_a_failover && self.plan.origin.can_wait()
     }
 
-    /// Ends the plan without its remaining steps. A later plan takes them up.
+    /// Ends the plan early, and records its remaining steps as not sent. Their work is left to a
+    /// later plan.
     fn give_way(&mut self) -> Body {
         if let Some(number) = self.next_step().map(|step| step.number) {
             self.finish_step(
@@ -740,15 +790,17 @@ impl PlanExecution {
         self.finish(None)
     }
 
-    /// Notes the failed brokers whose plans wait for this one.
+    /// Notes whether one of these failed brokers has a failover that waits for this plan to end.
+    /// Brokers that this plan handles itself do not count.
     pub(super) fn note_waiting_failovers(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
         self.delays_a_failover = brokers.any(|broker| {
             !self.failed.contains(&broker) && self.plan.isolated_broker() != Some(broker)
         });
     }
 
-    /// Returns whether a new leader of this plan has stopped since. The brokers will then never
-    /// show the result.
+    /// Returns whether a broker that this plan makes a partition leader is now fenced, shutting
+    /// down or not registered. Waiting longer for the metadata to show it as the leader is then
+    /// useless.
     fn has_lost_a_leader(&self, context: &StepContext<'_>) -> bool {
         let Some(metadata) = context.metadata() else {
             return false;
@@ -761,13 +813,13 @@ impl PlanExecution {
             .any(|moved| !metadata.is_active(moved.new_leader))
     }
 
-    /// Asks for the audit record that lets the next steps be sent. Its commit proves that this node
-    /// still leads.
+    /// Returns the audit record that gives the plan a new time limit. The next step waits for its
+    /// commit, which proves that this node is still the trio leader.
     ///
     /// A trio leader that is cut off from the other nodes does not notice at once that they have
-    /// elected another one, and Kafka would carry out the requests of both. Such a trio leader
-    /// cannot commit this record. So it sends nothing after its present time limit, which is
-    /// shorter than the shortest election timeout (decision 2).
+    /// elected another one, and Kafka would carry out the requests of both. But the node that is
+    /// cut off cannot commit this audit record. So it sends nothing after its present time limit,
+    /// which is shorter than the shortest Raft election timeout (decision 2).
     fn extend(&mut self) -> Body {
         self.phase = ExecutionPhase::AwaitingExtension;
         Body::IntentExtended {
@@ -777,8 +829,11 @@ impl PlanExecution {
         }
     }
 
-    /// Verifies what was done so far. The intent is then extended, but only if there was something
-    /// to verify, or if a slow commit has taken the step's time.
+    /// Handles a step that has too little time left to be sent.
+    ///
+    /// If earlier steps are not verified yet, they are verified first, and the plan can then get a
+    /// new time limit. If there are none and a slow Raft commit has used up the time, the step gets
+    /// one more try. In all other cases, the plan stops.
     fn intent_expired(&mut self, context: &mut StepContext<'_>, number: u16) -> Option<Body> {
         if self.unverified().next().is_some() {
             return self.verify(context);
@@ -792,12 +847,14 @@ impl PlanExecution {
             return self.stop(context, number, status);
         }
 
-        // An intent can have megabytes. An extension is small, so its commit may be faster.
+        // The intent contains the whole plan and can have megabytes. The audit record that extends
+        // its time limit is small, so Raft may commit it faster.
         self.retried_step = Some(number);
         Some(self.extend())
     }
 
-    /// Stops the plan, because a step failed. Verifies what was done before.
+    /// Stops the plan, because step `number` has failed or may not be sent. If steps of the plan
+    /// may have changed Kafka, the plan ends only after a read of Kafka's metadata.
     fn stop(
         &mut self,
         context: &mut StepContext<'_>,
@@ -868,8 +925,9 @@ impl PlanExecution {
         }
     }
 
-    /// Returns how long the first read-back waits: only after a failed broker was removed from the
-    /// ISRs, until the partitions have new leaders.
+    /// Returns how long to wait before the first read of Kafka's metadata that verifies the plan. A
+    /// plan that removes a broker from the ISRs gives the brokers time to apply the new leaders.
+    /// Other plans do not wait.
     fn read_back_delay(&self) -> Duration {
         let steps = &self.plan.steps;
         let removes_from_isr = steps
@@ -893,8 +951,8 @@ impl PlanExecution {
             .filter(|outcome| may_have_changed_kafka(&outcome.status))
     }
 
-    /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no
-    /// broker responded.
+    /// Returns the effects of the unverified steps that the brokers' metadata does not show.
+    /// Returns `None` if no broker has responded.
     fn missing_effects(&self, metadata_views: &[ClusterMetadata]) -> Option<MissingEffects> {
         let mut sent = Vec::new();
         for outcome in self.unverified() {
@@ -916,8 +974,9 @@ impl PlanExecution {
         }
     }
 
-    /// Corrects the result of a step to which Kafka responded with success, but whose effects are
-    /// missing.
+    /// Corrects the result of a step to which Kafka responded with success: the partitions in
+    /// `missing` now count as refused, for the reason `why`. An empty `missing` stands for the
+    /// whole step, which then counts as not confirmed.
     fn retract(&mut self, step: u16, missing: &PartitionSet, why: StepRefusal) {
         for outcome in &mut self.step_outcomes {
             if outcome.step != step {
@@ -936,7 +995,8 @@ impl PlanExecution {
         }
     }
 
-    /// Notes that all sent steps had their effects, also those without a response.
+    /// Marks all finished steps as verified in Kafka's metadata. A step that got no response now
+    /// counts as done, unless it belongs to a requested change.
     fn mark_verified(&mut self) {
         self.steps_verified = self.step_outcomes.len();
 
@@ -963,10 +1023,13 @@ impl PlanExecution {
     }
 }
 
-/// Returns until when an audit record that is committed now lets steps be sent.
+/// Returns the time until which steps may be sent, if a plan's intent or an extension of it is
+/// committed `now`.
 ///
-/// The time counts from the proposal. A follower restarts its election timer when the audit record
-/// arrives, and the trio leader may learn of the commit much later (decision 2).
+/// `valid_for` counts from the proposal to Raft, so the time of the commit is subtracted. A Raft
+/// follower restarts its election timer when the audit record arrives, and the trio leader may
+/// learn of the commit much later. A limit that counted from the commit could still run when
+/// another node has become the trio leader, and both would send requests to Kafka (decision 2).
 fn time_limit(now: Timestamp, valid_for: Duration, commit_time: Duration) -> Timestamp {
     now.plus(valid_for.saturating_sub(commit_time))
 }

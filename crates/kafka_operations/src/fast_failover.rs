@@ -1,26 +1,32 @@
-//! Sends the request that takes a failed broker out of the ISRs. This is the most dangerous code in
-//! Tanist.
+//! Sends the request of a fast failover, which takes a failed broker out of the ISRs and elects new
+//! leaders. This is the most dangerous code in Tanist.
 //!
-//! The request names each partition three times, first without the failed broker, and has no
-//! condition (decision 4). If another replica has left the ISR by the time at which Kafka runs it,
-//! Kafka does not fail over. It begins to remove the replica on the failed broker instead, and
-//! deletes it as soon as all others are in sync again. That can take less than a second.
+//! On the path of a crash, `step_sender.rs` has just read the partitions again, and has chosen the
+//! broker that forwards the request to the active controller. If the request can still remove
+//! replicas afterwards, the controller's `failover/open_requests.rs` watches its partitions.
 //!
-//! So the request goes only through a broker that has just responded from the controller, and a
-//! cancel is written right behind it. A broker reads the next request of a connection only after it
-//! has responded to the one before. However long it holds the first request, the cancel follows one
-//! round trip later, and changes nothing where the failover has worked. But a broker drops unread
-//! requests when the connection closes, so the connection must stay open until the cancel is
-//! acknowledged.
+//! The request is one `AlterPartitionReassignments` that names each partition three times: first
+//! without the failed broker, and then twice with it. Kafka checks no expected state (decision 4).
+//! If another replica has left the ISR by the time Kafka runs the request, there is no failover.
+//! Kafka begins to remove the replica on the failed broker instead, and deletes it as soon as all
+//! others are in sync again. That can take less than a second.
 //!
-//! A replica can still be lost, if the forwarding broker dies or rejoins an ISR between the two
-//! requests. All can be lost if the connection ends while that broker hangs, for example at a
-//! proxy's idle timeout: the broker then runs the request without the cancel.
+//! So the request goes only through a broker that has just reached the controller, and a cancel of
+//! the reassignments is written right behind it on the same connection. A broker reads the next
+//! request of a connection only after it has responded to the one before. However long it holds the
+//! first request, the cancel follows one round trip later, and changes nothing where the failover
+//! has worked. But a broker drops unread requests when the connection closes, so the connection
+//! must stay open until Kafka has responded to the cancel.
 //!
-//! Tanist accepts this because no documented request shrinks an ISR, and `acks=all`
-//! writes would wait for Kafka (decision 4). No acknowledged record is lost, and the guard allows
-//! the request only where all replicas are in sync and `min.insync.replicas` of them remain
-//! (invariant 8).
+//! A partition can still lose its replica on the failed broker, if the forwarding broker dies or
+//! rejoins an ISR between the two requests. All partitions of the request can lose that replica if
+//! the connection ends while the forwarding broker hangs, for example at a proxy's idle timeout.
+//! That broker then forwards the request without the cancel.
+//!
+//! Tanist accepts this risk because no documented request shrinks an ISR, and `acks=all` writes
+//! would wait until Kafka removes the failed broker itself (decision 4). Losing that replica loses
+//! no acknowledged record. The guard allows the request only where all replicas are in sync and
+//! `min.insync.replicas` of them remain (invariant 8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,10 +54,10 @@ struct Removals {
 }
 
 impl<N: Network> StepSender<N> {
-    /// Takes `failed` out of the ISRs of these partitions, and returns those for which Kafka has
-    /// not done it.
+    /// Takes `failed` out of the ISRs of the partitions in `ready`. Returns the partitions for
+    /// which Kafka has not done that, with the reasons.
     ///
-    /// Sets `open_request` if the request can still cost replicas, whatever the result is.
+    /// Sets `open_request` if the request can still remove replicas, also when it returns an error.
     pub(super) async fn remove_from_isr(
         &self,
         failed: BrokerId,
@@ -101,11 +107,13 @@ impl<N: Network> StepSender<N> {
         let Some(removals) =
             response_behind.and_then(|response| read_removals(response, &partitions))
         else {
-            // Kafka has not confirmed the end of the failover, so the broker may still hold it and
-            // pass it on later. Tanist does not repeat it through another broker, and the trio
-            // leader watches these partitions (decision 5). Later steps use a new connection,
-            // because they would wait behind the held request. If the cancel is still waiting, a
-            // task keeps the old connection open for it, also after this step has ended.
+            // The request behind the failover has no response that proves that Kafka has finished
+            // the failover. So the forwarding broker may still hold the failover, and pass it on
+            // later. Tanist does not repeat it through another broker, and the trio leader watches
+            // these partitions (decision 5). Later steps use a new connection, because they would
+            // wait behind the held request. If the second request still waits for its response, a
+            // task keeps the old connection open, also after this step has ended. Closing it would
+            // make the broker drop the cancel.
             let open = OpenRequest {
                 partitions,
                 held_by: BTreeSet::from([forwarder.broker]),
@@ -139,7 +147,8 @@ impl<N: Network> StepSender<N> {
             });
         }
 
-        // If a partition has several reasons, the last one counts.
+        // Collect the partitions that did not fail over. If a partition has several reasons, the
+        // one that is inserted last counts.
         let mut unmoved = BTreeMap::new();
         for id in removals.cancelled {
             unmoved.insert(id, StepRefusal::Stale);
@@ -154,16 +163,18 @@ impl<N: Network> StepSender<N> {
         Ok(unmoved.into_iter().map(|(id, why)| (why, id)).collect())
     }
 
-    /// Returns the request that is written right behind the failover.
+    /// Returns the request that is written right behind the fast failover, on the same connection.
+    /// It deals with replica removals that Kafka may have begun instead of failing over.
     ///
-    /// On a tested release, this is a cancel for all partitions of the failover. It also ends a
-    /// reassignment that somebody has begun on them since Tanist read the list, and that person has
-    /// to start it again. Reading the list once more before the cancel would give Kafka time to
-    /// delete a replica.
+    /// On a Kafka release that the project has tested, it cancels the reassignments of all
+    /// partitions of the failover. That also ends a reassignment that somebody has begun on them
+    /// since Tanist listed the reassignments, and that person has to start it again. This is
+    /// accepted, because listing them again before the cancel would give Kafka time to delete a
+    /// replica.
     ///
-    /// A release that the project has not tested might treat the failover as a reassignment that
-    /// adds the failed broker. A cancel would then remove that broker. So there, Tanist first reads
-    /// what Kafka does, and cancels only removals.
+    /// An untested release might treat the failover as a reassignment that adds the failed broker.
+    /// A cancel would then remove that broker. So on such a release, the request only lists the
+    /// reassignments, and the trio leader later cancels those that remove the failed broker.
     fn request_behind(&self, partitions: &PartitionSet) -> Request {
         if !self.client.known.are_releases_tested() {
             return Request::ListReassignments;
@@ -179,11 +190,14 @@ impl<N: Network> StepSender<N> {
         reassign(cancels)
     }
 
-    /// Makes sure that Kafka accepts the failed broker in a list of replicas.
+    /// Asks Kafka whether it accepts the failed broker in a list of replicas, with a request that
+    /// changes nothing. Returns an error if the fast failover must not be sent.
     ///
-    /// If it is cordoned or not registered, Kafka accepts only the list without it. Every partition
-    /// would lose that replica at once, and there would be nothing to cancel. Only the broker
-    /// itself reports a cordon, so Tanist's data can be old.
+    /// The fast failover first sets each partition's replicas without the failed broker, and then
+    /// with it again. If that broker is cordoned or not registered, Kafka accepts only the first
+    /// list. Every partition would lose that replica at once, and there would be nothing to cancel.
+    /// Tanist's own data is not enough for this check: only the broker itself reports a cordon, so
+    /// that data can be old.
     async fn check_replica(
         &self,
         failed: BrokerId,
@@ -206,7 +220,7 @@ impl<N: Network> StepSender<N> {
         let network = &self.client.network;
         let code = match network.call(&forwarder.connection, request, within).await {
             Ok(Reply::PartitionResults(results)) => results.get(&partition.id).copied().flatten(),
-            // Kafka before 4.1 cannot be asked, and has no cordons.
+            // Kafka before 4.1 does not support this check, and cannot cordon brokers.
             Err(CallError {
                 cause: Cause::Other(ProbeError::Unsupported),
                 ..
@@ -215,7 +229,8 @@ impl<N: Network> StepSender<N> {
                 cause: Cause::Kafka(code),
                 ..
             }) => Some(code),
-            // The controller has just responded on this connection, so time is what was missing.
+            // The controller has just responded through this connection. So a timeout counts as the
+            // end of the step's time limit, and not as an unreachable controller.
             Err(CallError {
                 cause: Cause::NoResponse(_),
                 ..
@@ -249,8 +264,9 @@ fn reassign(reassignments: Vec<Reassignment>) -> Request {
     }
 }
 
-/// Reads the response to the request behind the failover. Returns `None` if it does not prove that
-/// the failover has ended.
+/// Finds the replica removals that a fast failover has started, in the response to the request
+/// behind it: a cancel, or a listing of the reassignments. Returns `None` if the response does not
+/// prove that Kafka has finished the failover request.
 fn read_removals(
     response: Result<Reply, CallError>,
     partitions: &PartitionSet,
@@ -273,12 +289,14 @@ fn read_removals(
                         | ResponseError::UnknownTopicOrPartition,
                     ) => {}
                     Some(ResponseError::RequestTimedOut) => return None,
-                    // For example, Kafka refuses to cancel while the ISR is empty.
+                    // The cancel has failed, so a removal may still be in progress. For example,
+                    // Kafka refuses to cancel while the ISR is empty.
                     Some(_) => removals.in_progress.push(id),
                 }
             }
         }
-        // The failover needs the same permission.
+        // Kafka has denied the request for lack of a permission. The failover needs that permission
+        // too, so it cannot have started a removal.
         Err(CallError {
             cause: Cause::Kafka(code),
             ..

@@ -1,9 +1,15 @@
-//! Sends changes to Kafka. No other code does. It reads the affected partitions again before each
-//! change and never sends a change twice (decision 5).
+//! Sends the steps of committed plans to Kafka. Every request that changes Kafka goes through
+//! `StepSender`, which is the code behind the `Actuator` port.
 //!
-//! The actuator does not decide: the intent was committed before. Kafka's reassignments and
-//! elections do not check an expected state, so a delayed request still takes effect. The actuator
-//! therefore sends nothing after the step has expired or the Raft term has changed (invariant 2).
+//! On the path of a crash, a step comes from the controller's `execution.rs`, after the guard has
+//! checked it. `StepSender::apply` reads the step's partitions and their topics' settings again,
+//! and finds a broker that reaches the active controller. `fast_failover.rs` then sends the request
+//! through that broker.
+//!
+//! Kafka's reassignments and elections do not check an expected state, so a delayed or repeated
+//! request still takes effect, even if the cluster has changed. The sender therefore never repeats
+//! a request that may have taken effect (decision 5). It also sends nothing after the step's time
+//! limit has passed or the Raft term has changed (invariant 2).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,22 +45,26 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 /// Why a step was not applied. Each variant tells the caller what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// Make a new plan.
+    /// The cluster no longer looks as the plan expects. Make a new plan.
     #[error("the cluster has changed since the plan was made ({0:?})")]
     Stale(StepRefusal),
-    /// Nothing was sent: retry while the step is valid.
+    /// Nothing was sent, because no broker or no controller could be reached. The plan stops, and a
+    /// later plan may try again.
     #[error("cannot reach a Kafka controller, nothing was sent: {0}")]
     Unreachable(String),
-    /// Nothing was sent, and the plan stops.
+    /// The last check before an unregistration could not tell whether the broker is dead. Nothing
+    /// was sent, and the plan stops.
     #[error("cannot check whether the broker responds again, so it stays registered: {0}")]
     MayBeAlive(String),
-    /// Read the state back from Kafka. Do not send the step again.
+    /// Kafka may have applied the step, or a part of it. Read the state back from Kafka. Do not
+    /// send the step again.
     #[error("Kafka did not respond, the step may have been applied: {0}")]
     NoResponse(String),
     /// Kafka refused the whole request, with this message.
     #[error("Kafka refused the request: {1}")]
     Refused(StepRefusal, String),
-    /// Another Raft term has begun. Its leader reads back what became of the intent.
+    /// This node is no longer the trio leader of this Raft term. The next trio leader reads from
+    /// Kafka's metadata what became of the plan.
     #[error("Raft term {0} has ended, so this node may not send changes any more")]
     Deposed(Term),
     #[error("the time limit had passed before anything was sent")]
@@ -65,21 +75,23 @@ pub enum ApplyError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     pub result: Result<StepStatus, ApplyError>,
-    /// The request of a fast failover, if it can still change Kafka.
+    /// The request of a fast failover, if it can still remove replicas: a broker may forward it
+    /// late, or Kafka has begun a removal that is not cancelled. The trio leader then watches its
+    /// partitions.
     pub open_request: Option<OpenRequest>,
 }
 
 /// The metadata after a plan, as several brokers show it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadBackResult {
-    /// One for each broker that responded in time, at most two.
+    /// The metadata of each broker that responded in time, at most two.
     pub metadata_views: Vec<ClusterMetadata>,
-    /// How many were requested: two, or one if only one broker is left.
+    /// How many responses were wanted: two, or one if only one broker is left to ask.
     pub metadata_wanted: usize,
 }
 
 impl ReadBackResult {
-    /// Returns whether all brokers responded.
+    /// Returns whether as many brokers have responded as were wanted.
     pub fn is_complete(&self) -> bool {
         self.metadata_views.len() >= self.metadata_wanted
     }
@@ -88,12 +100,12 @@ impl ReadBackResult {
 /// Sends the steps of committed plans to Kafka, and reads their results back.
 pub struct StepSender<N: Network> {
     pub(super) client: Arc<Client<N>>,
-    /// Chooses the broker for the next change.
+    /// Chooses the broker that forwards the next change to the active controller.
     selector: Mutex<PeerSelector<BrokerId>>,
 }
 
-/// The permission to send the requests of one step. Another node can become leader between them, so
-/// this is checked before each request.
+/// The permission to send the requests of one step, within a Raft term and a time limit. Another
+/// node can become the trio leader between two requests, so the lease is checked before each one.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SendLease {
     term: Term,
@@ -105,8 +117,8 @@ pub(super) struct SendLease {
 pub(super) struct PeerPreference {
     /// Brokers that lose leadership or replicas in this step. They are not asked.
     excluded: BTreeSet<BrokerId>,
-    /// Those that have just responded. They are asked first, because a stopped process still
-    /// accepts connections.
+    /// Brokers that have just responded. They are asked first, because an open connection proves
+    /// little: a frozen process still accepts connections.
     responsive: Vec<BrokerId>,
 }
 
@@ -116,28 +128,31 @@ pub(super) struct Responder<C> {
     pub(super) connection: Arc<C>,
 }
 
-/// A broker that reaches the active controller, and the reassignments that it has listed.
+/// A broker that can forward requests to the active controller, and the reassignments in progress
+/// that it has listed.
 type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
 
 /// What a step reads before it moves leaders.
 struct FreshReadings<C> {
     /// The metadata of each broker that has responded.
     responses: Vec<Arc<ClusterMetadata>>,
-    /// The topics whose throttle is new, or may be lower than the plan knows.
+    /// The topics whose replication throttle is new, or may be lower than when the plan was made.
     newly_throttled: BTreeSet<TopicId>,
     forwarder: Forwarder<C>,
 }
 
-/// How many brokers a step asks for its partitions. Two must respond, and some may just have
-/// failed.
+/// How many brokers are asked at once for the metadata of a step's partitions. Two responses are
+/// wanted, and some of the brokers may just have failed.
 const METADATA_SOURCES_MAX: usize = 6;
 
-/// A step that moves leaders begins in any case if this much of its time is left. A new intent
-/// would give it only twice as much.
+/// If brokers respond slowly, a step that moves leaders begins only if its time limit leaves three
+/// round trips, or at least this much. Demanding more would not help much, because a new time limit
+/// is only twice as long.
 const ENOUGH_TO_BEGIN: Duration = Duration::from_millis(400);
 
-/// The last check before an unregistration leaves this much of the step's time for the request. If
-/// Kafka needs longer, the read-back shows the result.
+/// How much of a step's time limit is kept for the `UnregisterBroker` request, while Tanist checks
+/// a last time that the broker is dead. If Kafka needs longer to respond, the trio leader learns
+/// the result from the metadata.
 const KEPT_TO_UNREGISTER: Duration = Duration::from_millis(200);
 
 impl<N: Network> StepSender<N> {
@@ -159,7 +174,7 @@ impl<N: Network> StepSender<N> {
     }
 
     pub(super) fn selector(&self) -> MutexGuard<'_, PeerSelector<BrokerId>> {
-        // The selector stays valid if a task panics.
+        // Ignore a poisoned lock, because the selector stays valid if a task panics.
         self.selector.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -185,8 +200,9 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Opens two connections to each slow broker, which serves only one request of a connection at
-    /// a time. A step has no time to open them.
+    /// Opens two connections to each broker that responds slowly. A broker serves only one request
+    /// of a connection at a time, so a step needs two connections to run its reads in parallel. The
+    /// step's time limit is too short to open them then.
     fn connect_to_slow_brokers(&self, excluded: &BTreeSet<BrokerId>) -> BoxFuture<'static, ()> {
         let mut attempts = Vec::new();
         for broker in self.brokers(excluded) {
@@ -222,7 +238,8 @@ impl<N: Network> StepSender<N> {
                 self.move_leaders(step, lease, &mut open_request).await
             }
             Action::Unregister { broker } => self.unregister(*broker, lease).await,
-            // A node with that command runs it itself, and does not pass the step on.
+            // On a node that has an `isolate.command`, `adapters/isolation.rs` runs it, and the
+            // step never arrives here.
             Action::Isolate { .. } => Err(ApplyError::Refused(
                 StepRefusal::CommandFailed,
                 "this node has no isolate.command".to_owned(),
@@ -236,14 +253,16 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Reads these topics from two brokers outside `excluded`. Without topics, it reads the brokers
-    /// and all topics. Delays an incomplete result, because the controller repeats it at once.
+    /// Reads the metadata of these topics from two brokers outside `excluded`, so that the trio
+    /// leader can verify a plan. With empty `topics`, it reads the brokers and all topics. If too
+    /// few brokers respond, it returns only after a short pause, because the caller will try again.
     pub async fn read_back(
         &self,
         excluded: &BTreeSet<BrokerId>,
         topics: &BTreeSet<TopicId>,
     ) -> ReadBackResult {
-        // A response that came after the end of the intent has cost its connection.
+        // If a request of the step was still waiting at its time limit, the timeout has closed its
+        // connection. Open the connections to slow brokers again.
         self.connect_to_slow_brokers(excluded).await;
 
         // If only one broker is left, its response must be enough.
@@ -286,9 +305,10 @@ impl<N: Network> StepSender<N> {
 
         // The plan's metadata can be seconds old. So the partitions are read again, and those that
         // have changed are left to the next plan, for example if the new leader has left the ISR
-        // (invariant 7). They can still change before Kafka runs the request. Kafka then refuses to
-        // elect a replica that is not eligible, but a fast failover can cost a replica (decision
-        // 4). `fast_failover.rs` limits that risk.
+        // (invariant 7). A partition can still change before Kafka runs the request. For an
+        // election, that is harmless, because Kafka refuses to elect a replica that is not
+        // eligible. But a fast failover can then cost the partition a replica (decision 4).
+        // `fast_failover.rs` limits that risk.
         let FreshReadings {
             responses,
             newly_throttled,
@@ -304,11 +324,14 @@ impl<N: Network> StepSender<N> {
         } = classify_moves(&step.action, &metadata);
 
         if matches!(step.action, Action::RemoveFromIsr { .. }) {
-            // The request sets whole lists of replicas, whatever lists Kafka has by then. A request
-            // that is built from an outdated list can undo a finished reassignment. It can also
-            // leave replicas in their places, which can halt Kafka's controller
-            // (`docs/internals/kafka-behaviour.md`). So a partition is left out if the brokers
-            // disagree. It is also left out if its minimum was just raised (invariant 8).
+            // The request of a fast failover overwrites each partition's list of replicas, whatever
+            // list Kafka has by then. If it is built from an outdated list, it can undo a finished
+            // reassignment. It can also leave replicas at their positions in the list, which can
+            // halt Kafka's controller (`docs/internals/kafka-behaviour.md`). So a partition is left
+            // out if the brokers' responses disagree on its replicas.
+            //
+            // A partition is also left out if its `min.insync.replicas` was just raised, so that
+            // the ISR would be too small without the failed broker (invariant 8).
             let stale = ready
                 .iter()
                 .filter(|partition| {
@@ -320,8 +343,10 @@ impl<N: Network> StepSender<N> {
             skip(&mut ready, &mut skipped, stale);
         }
 
-        // A new order would cancel a reassignment. A throttle can keep followers from fetching in
-        // the new leader epoch, so a plan that knows the throttle must decide.
+        // Leave out partitions that are being reassigned, because a new replica order would cancel
+        // the reassignment. Also leave out topics with a new or lower replication throttle. It can
+        // keep followers from fetching in the new leader epoch, so a new plan must decide about
+        // these topics.
         let stale = ready
             .iter()
             .map(|partition| partition.id)
@@ -341,8 +366,10 @@ impl<N: Network> StepSender<N> {
                 .remove_from_isr(*broker, &ready, &forwarder, lease, open_request)
                 .await?;
 
-            // If a release refuses the request, only the leadership moves. Writes with acks=all
-            // then wait for Kafka.
+            // A Kafka release may refuse the undocumented request of a fast failover. If Kafka has
+            // refused all partitions and run nothing, fall back to a reorder and a preferred
+            // election. That moves only the leadership, so `acks=all` writes wait until Kafka
+            // itself removes the failed broker from the ISR.
             let has_run = refused
                 .iter()
                 .any(|(why, _)| matches!(why, StepRefusal::Stale | StepRefusal::NotConfirmed));
@@ -373,10 +400,12 @@ impl<N: Network> StepSender<N> {
             .is_some_and(|min_isr| partition.replicas.len() <= usize::from(*min_isr))
     }
 
-    /// Reads the partitions and their settings again, and finds the broker that gets the change.
+    /// Reads a step's partitions and their topics' settings again, and finds the forwarder: the
+    /// broker that will pass the step's request on to the active controller.
     ///
-    /// With fast brokers, the forwarder comes last, so that its proof is as new as possible. With
-    /// slow ones, that would use up the time of the intent, so all reads run side by side.
+    /// If the brokers respond quickly, the forwarder is chosen last, so that it has reached the
+    /// controller as recently as possible. If they are slow, reading one thing after the other
+    /// would use up the step's time limit, so all reads run in parallel.
     async fn read_before_moving(
         &self,
         moves: &[Move],
@@ -395,7 +424,8 @@ impl<N: Network> StepSender<N> {
             .min()
             .unwrap_or_default();
 
-        // The step must keep time for its change, also if the settings never arrive.
+        // Wait for the settings for at most half of the remaining time, so that the step can still
+        // send its change if they never arrive.
         let settings_within = (fastest + RECHECK_TIMEOUT).min(self.remaining(lease)? / 2);
         let peers = self.brokers(&preference.excluded);
         let settings = join(
@@ -414,13 +444,15 @@ impl<N: Network> StepSender<N> {
             });
         }
 
-        // Earlier steps may have left too little time. The leader then renews the intent, which is
-        // better than a reorder without its election.
+        // The brokers are slow, and earlier steps may have left too little time. Do not begin then,
+        // so that the trio leader can get a new time limit. Running out of time halfway would be
+        // worse: the replicas could be reordered without an election.
         if self.remaining(lease)? < fastest.saturating_mul(3).min(ENOUGH_TO_BEGIN) {
             return Err(ApplyError::Expired);
         }
 
-        // If the brokers have only just become slow, this helps the next attempt.
+        // If the brokers have only just become slow, the connections for parallel reads are
+        // missing. Open them in the background for the next attempt.
         let connect = self.connect_to_slow_brokers(&preference.excluded);
         self.client.network.spawn(connect);
 
@@ -438,10 +470,12 @@ impl<N: Network> StepSender<N> {
         })
     }
 
-    /// Reads the settings of these topics, and returns those with a new throttle.
+    /// Reads the settings of these topics again, and returns the topics with a new replication
+    /// throttle.
     ///
-    /// The plan knows them from a reading that is up to 30 s old. If no broker responds in time,
-    /// the step goes on with that reading: settings rarely change, and clients wait for a leader.
+    /// The plan is based on settings that are up to 30 s old. If no broker responds in time, the
+    /// step continues with those, and can miss a new throttle. That is acceptable because settings
+    /// rarely change, and clients are waiting for a leader.
     async fn read_settings_again(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -474,11 +508,13 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Returns the throttled ones of these topics if a broker in `moves` has a lower rate than at
-    /// the last reading. A topic only names the throttled replicas, and the brokers have the rates.
+    /// Checks whether a broker in `moves` has a lower follower throttle rate than at the last
+    /// reading. If so, returns all throttled topics among `topics`. The topics' settings cannot
+    /// show such a change: they only name the throttled replicas, and the rates are settings of the
+    /// brokers.
     ///
-    /// Without a throttled topic, this asks no broker. One that does not respond in time counts
-    /// with its last rate.
+    /// If none of the topics is throttled, no broker is asked. A broker that does not respond in
+    /// time is assumed to have its last known rate.
     async fn read_rates_again(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -554,8 +590,8 @@ impl<N: Network> StepSender<N> {
         Ok(())
     }
 
-    /// Reads the partitions again from brokers that do not lose them, and remembers which brokers
-    /// have responded.
+    /// Reads the metadata of these topics again, from brokers that `preference` does not exclude,
+    /// and merges the responses. Notes in `preference` which brokers have responded.
     pub(super) async fn reread_partitions(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -565,7 +601,8 @@ impl<N: Network> StepSender<N> {
         merge(&self.read_again(topics, preference, lease).await?)
     }
 
-    /// Returns the responses of the brokers.
+    /// Reads the metadata of these topics again, and returns the responses of up to two brokers
+    /// without merging them. Notes these brokers in `preference`.
     async fn read_again(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -574,8 +611,8 @@ impl<N: Network> StepSender<N> {
     ) -> Result<Vec<Arc<ClusterMetadata>>, ApplyError> {
         let within = self.remaining(lease)?;
 
-        // A broker that is cut off from the controllers returns old data. Ask two brokers and
-        // believe the newer response.
+        // A broker that is cut off from the controllers returns old metadata. So wait for the
+        // responses of two brokers. When they are merged, the newer data counts.
         let responses = self
             .read_metadata(
                 &preference.excluded,
@@ -585,7 +622,8 @@ impl<N: Network> StepSender<N> {
                 RECHECK_TIMEOUT,
             )
             .await;
-        // If the brokers have used up the time, the record must not blame the controller.
+        // If the read has used up the time limit, fail with `Expired` here. An empty result would
+        // become `Unreachable`, and the audit record would wrongly blame Kafka's controller.
         self.remaining(lease)?;
 
         preference.responsive = responses.iter().map(|(peer, _)| *peer).collect();
@@ -606,11 +644,12 @@ impl<N: Network> StepSender<N> {
 
     /// Returns a broker that reaches the active controller, and the reassignments in progress.
     ///
-    /// A broker that is cut off from the controllers still responds to `Metadata`. It would keep a
-    /// change for up to a minute, and pass it on when the cluster is in another state (decision
-    /// 12). The list of reassignments takes the same way as a change, so a response proves that
-    /// this way has just worked. It can still break before the change is sent. The step then has no
-    /// response, and the leader reads the result back (decision 5).
+    /// A broker that is cut off from the controllers still responds to `Metadata`. It would hold a
+    /// change for up to a minute, and forward it when the cluster is in another state
+    /// (decision 12). Brokers forward `ListPartitionReassignments` just like a change, so a
+    /// response proves that this broker has just reached the controller. It can still lose that
+    /// connection before the change is sent. The step then gets no response, and the trio leader
+    /// reads the result from the metadata (decision 5).
     pub(super) async fn find_forwarder(
         &self,
         preference: &mut PeerPreference,
@@ -644,7 +683,8 @@ impl<N: Network> StepSender<N> {
             responsive: Vec::new(),
         };
 
-        // Before Kafka 4.0, a missing broker may be fenced.
+        // Before Kafka 4.0, `DescribeCluster` leaves out fenced brokers. So a missing broker counts
+        // as unregistered only if the response includes the fenced ones.
         let read = |reply| match reply {
             Reply::Cluster {
                 registered,
@@ -673,10 +713,12 @@ impl<N: Network> StepSender<N> {
         Ok(step_status(&[], &[]))
     }
 
-    /// Checks that a new connection to the broker fails in a way that counts against the broker.
+    /// Tries a new connection to a broker that is about to be unregistered. Returns `Ok` only if
+    /// the attempt fails in a way that points to the broker, such as a refusal or a timeout.
     ///
-    /// Only time tells a slow broker from a frozen one, so this waits as long as the lease allows.
-    /// A broker that has only just returned and is even slower still counts as unreachable.
+    /// Only time tells a slow broker from a frozen one, so the attempt waits for as long as the
+    /// step can afford. A broker that has only just returned, and needs even longer to respond,
+    /// still counts as unreachable.
     async fn confirm_unreachable(
         &self,
         broker: BrokerId,
@@ -696,8 +738,9 @@ impl<N: Network> StepSender<N> {
             | Cause::NoResponse(_)
             | Cause::Closed
             | Cause::Other(ProbeError::ClosedEarly | ProbeError::NoRoute) => Ok(()),
-            // The broker has responded, for example by refusing authentication, or this node has a
-            // problem of its own (invariant 5).
+            // This error does not show that the broker is dead. Either the broker has responded,
+            // for example by refusing authentication, or this node has a problem of its own
+            // (invariant 5).
             Cause::Kafka(_) | Cause::Other(_) => Err(ApplyError::MayBeAlive(error.message)),
         }
     }
@@ -729,7 +772,8 @@ impl<N: Network> StepSender<N> {
             .await
     }
 
-    /// Sends a change to the first of these brokers that accepts it.
+    /// Sends a change through one of these brokers, trying them in order. Goes on to the next
+    /// broker only if the request has certainly had no effect.
     pub(super) async fn send_to(
         &self,
         peers: Vec<BrokerId>,
@@ -768,7 +812,8 @@ impl<N: Network> StepSender<N> {
                     last_error = error.message;
                     self.selector().responded(&peer);
                 }
-                // If the request timed out inside Kafka, Kafka may still carry it out.
+                // Any other error code is a refusal, except for a timeout inside Kafka. After that,
+                // Kafka may still carry out the request.
                 Cause::Kafka(code) if code != ResponseError::RequestTimedOut => {
                     return Err(ApplyError::Refused(refusal_from(code), error.message));
                 }
@@ -782,7 +827,8 @@ impl<N: Network> StepSender<N> {
         Err(ApplyError::Unreachable(last_error))
     }
 
-    /// Returns the brokers in the order in which to try them.
+    /// Returns the brokers that may forward a change to the active controller, in the order in
+    /// which to try them.
     pub(super) fn peers_for_changes(&self, preference: &PeerPreference) -> Vec<BrokerId> {
         self.selector()
             .by_preference(self.brokers(&preference.excluded), &preference.responsive)
@@ -804,10 +850,11 @@ impl<N: Network> StepSender<N> {
         peers.into_iter().take(METADATA_SOURCES_MAX).collect()
     }
 
-    /// Asks several brokers at the same time. Returns the first `count` responses.
+    /// Asks several brokers at the same time for the metadata of these topics, and returns up to
+    /// `count` responses. Brokers that are known to lag in the metadata log come last.
     ///
-    /// The first response may take all of `within`. The others must arrive soon after it, or before
-    /// `others_within` has passed since the start.
+    /// The first response may take all of `within`. Each further one must arrive soon after the one
+    /// before, or before `others_within` has passed since the start.
     async fn read_metadata(
         &self,
         excluded: &BTreeSet<BrokerId>,
@@ -824,7 +871,8 @@ impl<N: Network> StepSender<N> {
             .collect();
 
         let mut responses = Vec::new();
-        // Brokers whose disks hang respond from old metadata, and can be the fastest.
+        // A broker whose disk hangs responds from old metadata, and can be the fastest. So keep
+        // waiting while all responses are from brokers that lag in the metadata log.
         let lags = |(broker, _): &(BrokerId, _)| {
             self.client.known.lags(*broker, self.client.network.now())
         };
@@ -865,8 +913,9 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Returns the first response that `read` accepts. Asks the brokers that have just responded at
-    /// once, and soon all others.
+    /// Sends a read-only request to several brokers, and returns the first response that `read`
+    /// accepts. Brokers that have just responded are asked first, and the others after
+    /// `HEDGE_AFTER`.
     pub(super) async fn first_response<T: Send>(
         &self,
         preference: &PeerPreference,
@@ -898,7 +947,8 @@ impl<N: Network> StepSender<N> {
         })
     }
 
-    /// Asks one broker. Waits briefly before that if only other brokers have just responded.
+    /// Sends a read-only request to one broker. If `preference` names brokers that have just
+    /// responded and this one is not among them, waits for `HEDGE_AFTER` first.
     async fn ask_hedged(
         &self,
         broker: BrokerId,
@@ -917,8 +967,9 @@ impl<N: Network> StepSender<N> {
             .connection(broker, Purpose::Steps, connect_within)
             .await
             .ok()?;
-        // A timeout would close the connection, and the next attempt would be too late again. This
-        // request changes nothing, so its response may come after the step has stopped waiting.
+        // Let the request outlast the step's time limit. A timeout would close the connection, and
+        // the next attempt would have to reconnect and be too late again. A late response does no
+        // harm, because this request changes nothing.
         let within = self.remaining(lease).ok()?.max(READ_BACK_TIMEOUT);
         let reply = network
             .call(&connection, request.clone(), within)
@@ -931,10 +982,11 @@ impl<N: Network> StepSender<N> {
     /// Returns the time limit for the next request, or an error if nothing may be sent any more
     /// (invariant 2).
     ///
-    /// Kafka does not know which node leads, and a node that is cut off from the others learns late
-    /// that its term has ended. The check of the term alone would then let two leaders send
-    /// changes. The time limit covers this case, because it is shorter than the shortest election
-    /// timeout (decision 2). Neither check can stop a request that a broker already holds.
+    /// Kafka does not know which node is the trio leader, and a node that is cut off from the
+    /// others learns late that its Raft term has ended. Checking only the term would then let two
+    /// trio leaders send changes. The time limit prevents that, because it is shorter than the
+    /// shortest Raft election timeout (decision 2). Neither check can stop a request that a broker
+    /// already holds.
     pub(super) fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
         if !self.client.network.leads(lease.term) {
             return Err(ApplyError::Deposed(lease.term));
@@ -959,7 +1011,8 @@ fn merge(responses: &[Arc<ClusterMetadata>]) -> Result<Arc<ClusterMetadata>, App
     })
 }
 
-/// Returns whether the responses show exactly one list of replicas for a partition.
+/// Returns whether at least one of the metadata responses contains the partition, and all that do
+/// show the same list of replicas.
 fn agree_on_replicas(responses: &[Arc<ClusterMetadata>], id: PartitionId) -> bool {
     let lists: BTreeSet<_> = responses
         .iter()
@@ -970,7 +1023,7 @@ fn agree_on_replicas(responses: &[Arc<ClusterMetadata>], id: PartitionId) -> boo
 }
 
 /// Returns the partitions that the failed broker leads, and whose new leader comes first in the new
-/// order. A preferred election can move these.
+/// replica order. A preferred election can move these partitions away from the failed broker.
 fn electable_partitions(moves: &[Move], failed: BrokerId) -> BTreeSet<PartitionId> {
     moves
         .iter()
@@ -980,7 +1033,8 @@ fn electable_partitions(moves: &[Move], failed: BrokerId) -> BTreeSet<PartitionI
         .collect()
 }
 
-/// Moves partitions from `ready` to `skipped`. Ignores those that are not ready.
+/// Moves the partitions in `refused` from `ready` to `skipped`, each with its reason. Ignores
+/// partitions that are not in `ready`.
 fn skip(
     ready: &mut Vec<ReadyPartition>,
     skipped: &mut Vec<(StepRefusal, PartitionId)>,
@@ -999,7 +1053,8 @@ fn skip(
     ready.retain(|partition| !refused.contains_key(&partition.id));
 }
 
-/// Returns the partitions that Kafka refused.
+/// Returns the partitions that Kafka refused, with the reasons. If a partition timed out inside
+/// Kafka, the whole request counts as having no response, because Kafka may still carry it out.
 pub(super) fn refusals(
     results: BTreeMap<PartitionId, Option<ResponseError>>,
 ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
@@ -1007,7 +1062,8 @@ pub(super) fn refusals(
     for (id, error) in results {
         match error {
             None => {}
-            // The preferred replica already leads, or the reassignment to cancel has ended.
+            // These errors mean that the goal is reached: the preferred replica already leads, or
+            // the reassignment to cancel has ended.
             Some(ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress) => {}
             Some(ResponseError::RequestTimedOut) => {
                 let message = "the request timed out inside Kafka".to_owned();
@@ -1023,7 +1079,8 @@ pub(super) fn refusals(
 pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
     match code {
         ResponseError::PreferredLeaderNotAvailable => StepRefusal::PreferredNotAvailable,
-        // `InvalidPartitions`: somebody else has added partitions.
+        // `InvalidPartitions` means that somebody else has added partitions to the topic since the
+        // plan was made.
         ResponseError::UnknownTopicOrPartition | ResponseError::InvalidPartitions => {
             StepRefusal::Stale
         }
@@ -1038,8 +1095,9 @@ pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
     }
 }
 
-/// Returns the error of a step whose new replica orders were sent, but whose election failed. The
-/// step must not count as "nothing sent".
+/// Converts the error of an election that followed a reorder of replicas into `NoResponse`. The
+/// reorder has already changed Kafka, so the step must not count as "nothing sent", and the trio
+/// leader must read the result from the metadata.
 pub(super) fn after_reorder(error: ApplyError) -> ApplyError {
     match error {
         ApplyError::NoResponse(_) => error,

@@ -1,10 +1,17 @@
-//! Watches the requests of fast failovers that can still cost replicas.
+//! Watches open requests: requests of fast failovers that can still remove replicas from the failed
+//! broker. A broker may hold such a request and forward it late, or Kafka may have begun a removal
+//! already.
 //!
-//! The cancel behind such a request is usually enough. But a broker can die between the two, a new
-//! trio leader has lost the connection, and Kafka refuses to cancel while the ISR is empty. So
-//! until no broker can hold the request any more, the trio leader reads Kafka's reassignments and
-//! cancels each removal of the failed broker (decision 5). Meanwhile, the guard holds back other
-//! changes of these partitions.
+//! This is the last step on the path of a crash, and most crashes do not need it.
+//! `fast_failover.rs` in `kafka_operations` reports an open request, and the plan's outcome brings
+//! it into the replicated state. The watch ends with the audit record `RequestEnded`.
+//!
+//! The cancel that Tanist writes right behind each such request is usually enough. But the
+//! forwarding broker can die between the two, a new trio leader does not have the connection, and
+//! Kafka refuses to cancel while the ISR is empty. So until no broker can hold the request any
+//! more, the trio leader lists Kafka's reassignments and cancels each removal of the failed broker
+//! (decision 5). Each trio leader waits 30 minutes at most for that. Meanwhile, the guard holds
+//! back failbacks and reassignments of these partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,18 +33,22 @@ use tanist_model::failover::plan::Origin;
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::kafka::metadata::PartitionSet;
 
-/// A broker that reaches the controller for this long holds no older request. It tries to forward
-/// one for 60 s. A new connection to the controller can add 30 s, and TCP some more.
+/// If a broker has reached the active controller for this long, it no longer holds an older
+/// request. A broker tries to forward a request for 60 s. A new connection to the controller can
+/// add 30 s, and TCP some more.
 const HELD_FOR_MAX: Duration = Duration::from_mins(2);
 
-/// How often the reassignments are read. Kafka can end a removal within a second.
+/// How often the trio leader lists Kafka's reassignments while it watches a request. Kafka can
+/// finish the removal of a replica within a second, and it is then too late to cancel.
 const LIST_INTERVAL: Duration = Duration::from_millis(500);
 
-/// By then, the brokers' metadata shows whether the request has removed a replica.
+/// How long after the end of a fast failover's request the brokers' metadata shows whether it has
+/// removed a replica.
 const VISIBLE_AFTER: Duration = Duration::from_secs(1);
 
-/// What this trio leader has seen of the open requests. The next one begins again, which only takes
-/// longer.
+/// What this trio leader has seen of the fast failover requests that can still remove replicas.
+/// This progress is not replicated. A new trio leader starts each watch again, which only makes the
+/// watch longer.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRequests {
     watches: BTreeMap<(IncidentId, OpenRequest), Watch>,
@@ -48,15 +59,15 @@ pub(crate) struct OpenRequests {
 #[derive(Debug)]
 struct Watch {
     since: Timestamp,
-    /// The brokers that may still hold the request, and since when each has reached the controller
-    /// or been dead.
+    /// The brokers that may still hold the request. Each has the time since which it has either
+    /// reached the active controller or been dead, or `None` if neither is true now.
     held_by: BTreeMap<BrokerId, Option<Timestamp>>,
     ended: Option<(Timestamp, RequestEnd)>,
 }
 
 impl OpenRequests {
-    /// Cancels the removals that open requests have started, and records the end of those that can
-    /// do nothing more.
+    /// Cancels the replica removals that open fast failover requests have started. Writes the audit
+    /// record `RequestEnded` for each request that needs no more watching.
     pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
         let now = round.step.now.at;
         let state = round.step.state;
@@ -95,7 +106,8 @@ impl OpenRequests {
         }
     }
 
-    /// Asks the next broker for the reassignments, if possible one that reaches the controller.
+    /// Asks one broker for the reassignments in progress, if possible one that reaches the active
+    /// controller. The brokers take turns.
     fn list_reassignments(&mut self, round: &mut DecisionContext<'_, '_>) {
         let snapshot = round.snapshot;
         let brokers = &snapshot.metadata.brokers;
@@ -109,7 +121,8 @@ impl OpenRequests {
             excluded.clear();
         }
 
-        // More requests would use up the brokers' rate limits, and the regular probes would starve.
+        // Ask only one broker each time, and another one the next time. More requests would use up
+        // the brokers' rate limits, and leave no room for the regular probes.
         self.lists = self.lists.wrapping_add(1);
         let probe = ProbeRequest::Reassignments {
             excluded,
@@ -143,7 +156,9 @@ impl Watch {
         let now = round.step.now.at;
 
         self.held_by.retain(|broker, since| {
-            // A firewall can make a live broker look dead, so that counts only after the same time.
+            // A dead broker holds no request, but a firewall can make a live broker look dead. So a
+            // broker that looks dead must stay so for `HELD_FOR_MAX`, just like one that reaches
+            // the controller.
             let holds_none_for_long = matches!(
                 round.health.of(*broker).process,
                 Process::ReachesController | Process::Dead
@@ -162,10 +177,11 @@ impl Watch {
         } else if self.held_by.is_empty() {
             Some(RequestEnd::NoLongerHeld)
         } else if now.since(self.since) >= OPEN_REQUEST_MAX {
-            // A frozen broker can pass the request on at any later time, so no limit is safe. But
-            // without a limit, a broker that never returns would block failbacks and reassignments
-            // of these partitions for good. So the watch ends (decision 5). After that, only the
-            // cancel behind the request protects the replicas.
+            // A frozen broker can forward the request at any later time, so no time limit is safe.
+            // But without a limit, a broker that never returns would block failbacks and
+            // reassignments of these partitions for good. So the watch ends (decision 5). After
+            // that, the replicas are protected only by the cancel that Tanist wrote behind the
+            // request, on the same connection.
             Some(RequestEnd::GivenUp)
         } else {
             None
@@ -176,11 +192,12 @@ impl Watch {
         }
     }
 
-    /// Returns why the request has ended, once the reassignments and the metadata are newer than
-    /// that.
+    /// Returns why the watch of a fast failover's request can end. Returns `None` until the request
+    /// has ended, and Kafka's reassignments and metadata were both read at least `VISIBLE_AFTER`
+    /// later.
     ///
-    /// Kafka may have run the request at the last moment, and older readings do not show a removal
-    /// that it started. If the trio leader recorded the end on such readings, it would stop
+    /// Kafka may have run the request at the last moment, and older readings do not show a replica
+    /// removal that it started. If the trio leader recorded the end on such readings, it would stop
     /// watching, and Kafka would delete the replica.
     fn visible_end(&self, round: &DecisionContext<'_, '_>) -> Option<RequestEnd> {
         let (ended_at, why) = self.ended?;
@@ -193,11 +210,12 @@ impl Watch {
     }
 }
 
-/// Notes in the outcome of a plan to which of its requests Kafka has responded meanwhile, so that
-/// the audit record does not say that a broker may hold them. They stay open until new readings
-/// show no removal.
+/// Updates a plan's outcome for the fast failover requests to which Kafka has responded late, so
+/// that the audit record does not say that a broker may still hold them. These requests stay open
+/// until new readings show that Kafka is not removing replicas.
 pub(crate) fn add_responses(outcome: &mut Outcome, with_response: &BTreeSet<OpenRequest>) {
-    // Without a holder, the response counts as having come in time. Tanist would then blame the
+    // If the plan has lost replicas, keep `held_by`, which shows that the request was late. With an
+    // empty `held_by`, the response would count as having come in time. Tanist would then blame the
     // loss on Kafka's release, and stop using fast failovers.
     let steps = &outcome.steps;
     if steps.iter().any(|step| step.status.has_lost_replicas()) {
@@ -219,7 +237,8 @@ fn is_open(state: &State, incident: IncidentId, request: &OpenRequest) -> bool {
         .is_some_and(|status| status.open_requests.contains(request))
 }
 
-/// Returns the partitions of a request from which Kafka is removing the failed broker.
+/// Returns the partitions of a request from which Kafka is removing the failed broker's replica,
+/// according to the last list of reassignments.
 fn removals(
     failed: BrokerId,
     request: &OpenRequest,
@@ -238,13 +257,13 @@ fn removals(
         .collect()
 }
 
-/// Proposes a plan that cancels these removals, except where the ISR is empty and Kafka would
-/// refuse.
+/// Proposes a plan that cancels the reassignments with which Kafka is removing the failed broker
+/// from these partitions. Leaves out partitions whose ISR is empty, because Kafka would refuse.
 ///
-/// Like every plan, it needs the guard and a commit (invariants 2 and 3), and waits for a running
-/// plan (invariant 9). Kafka may finish the removal first. The partition then has one replica
-/// fewer, but loses no acknowledged record, and `lost_replicas.rs` requests the replica again once
-/// its broker is healthy.
+/// Like every plan, it needs the guard's consent and a Raft commit (invariants 2 and 3), and waits
+/// for a running plan (invariant 9). Kafka may finish the removal first. The partition then has one
+/// replica fewer, but loses no acknowledged record, and `changes/lost_replicas.rs` requests the
+/// replica again once its broker is healthy.
 fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
     let snapshot = round.snapshot;
     let known = &snapshot.metadata.partitions;
@@ -261,7 +280,8 @@ fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionCo
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
     let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
 
-    // The incident has reasons of its own for waiting, and these matter more.
+    // If the guard does not allow the cancel now, record nothing. The incident already records why
+    // its failover or failback waits, and those reasons matter more.
     if proposal.ruling() == Some(&GuardRuling::Allowed) {
         round.decide(IncidentRef::Open(incident), &proposal);
     }
