@@ -10,7 +10,7 @@
 //! - `node` is a running node: its start, its background services and its answers.
 //! - [`server`] is how others reach a node. [`driver`] is the event loop, and carries out the
 //!   controller's effects through the traits in [`ports`]. [`adapters`] implement these traits,
-//!   with sockets, disks and clocks.
+//!   with the Kafka client, the stores and their own sockets.
 //! - [`command_language`] says what commands mean, and [`config`] reads the settings.
 //!
 //! # Example

@@ -77,7 +77,7 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
     (
         "simulations/src/kafka_runner.rs",
         &["async", "await"],
-        "runs asynchronous code of `kafka` in simulated time",
+        "runs asynchronous code of `kafka_operations` in simulated time",
     ),
     (
         "crates/model/src/settings/definition.rs",

@@ -1,5 +1,8 @@
 //! Tanist's Kafka client: the wire protocol, and the TCP network for the code in
 //! [`tanist_kafka_operations`].
+//!
+//! That crate decides what to send to which broker. This one opens the connections, encodes each
+//! request and decodes its response. [`KafkaProbe::start`] puts the two together.
 
 mod groups;
 mod requests;
