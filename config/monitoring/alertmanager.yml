@@ -22,8 +22,8 @@ inhibit_rules:
     target_matchers: [alertname =~ "KafkaPartitionsOffline|KafkaPartitionsUnderMinIsr"]
     equal: [cluster]
   # Both notice these problems of Tanist itself.
-  - source_matchers: [alertname = TanistIncident, incident = login]
-    target_matchers: [alertname = TanistLoginFails]
+  - source_matchers: [alertname = TanistIncident, incident = authentication]
+    target_matchers: [alertname = TanistAuthenticationFails]
     equal: [cluster]
   - source_matchers: [alertname = TanistIncident, incident = certificates]
     target_matchers: [alertname = TanistCertificateExpires]

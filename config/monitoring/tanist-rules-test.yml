@@ -157,15 +157,15 @@ tests:
   - name: a node that cannot authenticate to Kafka and a certificate that expires soon are reported once
     interval: 1m
     input_series:
-      - { series: 'tanist_login_failures{instance="n1"}', values: "0x30" }
-      - { series: 'tanist_login_failures{instance="n2"}', values: "2x30" }
+      - { series: 'tanist_authentication_failures{instance="n1"}', values: "0x30" }
+      - { series: 'tanist_authentication_failures{instance="n2"}', values: "2x30" }
       - { series: 'tanist_certificates_expiring{instance="n1"}', values: "1x30" }
       - { series: 'tanist_certificates_expiring{instance="n2"}', values: "1x30" }
     alert_rule_test:
-      - alertname: TanistLoginFails
+      - alertname: TanistAuthenticationFails
         eval_time: 4m
         exp_alerts: []
-      - alertname: TanistLoginFails
+      - alertname: TanistAuthenticationFails
         eval_time: 6m
         exp_alerts:
           - exp_labels: { severity: warning }

@@ -189,8 +189,8 @@ groups:
           summary: A Tanist plan waits for your approval
           description: "A broker has failed, and the plan expires after 10 minutes. Read it and approve or reject it: tanist plan list"
           runbook: docs/reference/alerts.md#tanist-alerts
-      - alert: TanistLoginFails
-        expr: count without (instance, pod) (tanist_login_failures > 0) > 0
+      - alert: TanistAuthenticationFails
+        expr: count without (instance, pod) (tanist_authentication_failures > 0) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

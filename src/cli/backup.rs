@@ -119,7 +119,7 @@ impl Backup {
             OutputFormat::Json => {
                 let content = serde_json::json!({
                     "head": state.head,
-                    "missing_records": missing,
+                    "missing_audit_records": missing,
                     "sha256": digest,
                 });
                 render::answer::json::line("backup", content)

@@ -141,7 +141,7 @@ fn write_kafka_traffic(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::
         metrics.kafka_requests.iter().map(by_api),
     )?;
     page.counter(
-        "tanist_kafka_answer_bytes",
+        "tanist_kafka_response_bytes",
         "Size of the responses that this node has read from brokers",
         metrics.kafka_response_bytes.iter().map(by_api),
     )
@@ -433,7 +433,7 @@ fn write_authentication(
     authentication: &AuthenticationProblems,
 ) -> fmt::Result {
     page.number(
-        "tanist_login_failures",
+        "tanist_authentication_failures",
         "Reasons why this node cannot authenticate to brokers. tanist status explains them",
         authentication.failures.len(),
     )?;

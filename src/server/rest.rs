@@ -331,7 +331,7 @@ fn new_events(
     let mut events = Vec::new();
     if missing != *named {
         let json = serde_json::to_string(&missing).unwrap_or_default();
-        events.push(Event::default().event("missing_records").data(json));
+        events.push(Event::default().event("missing_audit_records").data(json));
         *named = missing;
     }
     for entry in found.entries {
@@ -358,7 +358,7 @@ fn describe() -> Value {
             let mut properties = json!({
                 "version": { "const": OPERATOR_VERSION },
                 "kind": { "const": kind },
-                "missing_records": missing,
+                "missing_audit_records": missing,
                 "actions": actions,
             });
             let mut required = vec!["version".to_owned(), "kind".to_owned()];
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn stream_names_missing_records_when_they_change() {
+    fn stream_names_missing_audit_records_when_they_change() {
         let mut last = RecordIndex(5);
         let mut named = MissingAuditRecords::default();
         for (unstored, events) in [(None, 0), (Some(6), 1), (Some(6), 0), (None, 1)] {

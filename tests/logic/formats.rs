@@ -149,7 +149,7 @@ fn records_change_only_with_a_new_version() {
 
 #[test]
 fn records_of_all_versions_stay_readable() {
-    assert_eq!(OLDEST_RECORD_VERSION, 12, "the format of Tanist 0.1.0");
+    assert_eq!(OLDEST_RECORD_VERSION, 1, "the format of Tanist 0.1.0");
     for version in OLDEST_RECORD_VERSION..=RECORD_VERSION {
         let removed = lost(
             &frozen_schema(version).expect(ADVICE),

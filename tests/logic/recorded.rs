@@ -182,12 +182,22 @@ fn period_can_be_cut_from_an_export() {
     assert_eq!(records(part.path()), all[first.unwrap()..]);
 }
 
-/// The part begins inside of inc-13, and has all of inc-35 and inc-60.
+/// The part begins inside of the first incident, and has all of the later ones.
 #[test]
 fn part_answers_for_its_whole_incidents_and_names_the_others() {
     let file = recorded().remove(0);
+    let incidents: BTreeSet<_> = records(&file)
+        .iter()
+        .filter_map(|record| record.incident)
+        .collect();
+    let [first, second, ..] = Vec::from_iter(incidents)[..] else {
+        panic!("{file:?} needs two incidents");
+    };
+
+    // The ID of an incident is the index of its first record.
+    let inside_first = (first.0 + 2).to_string();
     let part = tempfile::NamedTempFile::new().unwrap();
-    let cut = from_export(&["audit", "export", "--from", "15"], &file);
+    let cut = from_export(&["audit", "export", "--from", &inside_first], &file);
     fs::write(&part, cut).unwrap();
     let ask = |line: &str| {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
@@ -200,12 +210,12 @@ fn part_answers_for_its_whole_incidents_and_names_the_others() {
         (output.status.code(), text)
     };
 
-    let whole = from_export(&["why", "inc-35"], &file);
-    assert_eq!(ask("why inc-35"), (Some(0), whole));
-    let (status, text) = ask("why inc-13");
+    let whole = from_export(&["why", &second.to_string()], &file);
+    assert_eq!(ask(&format!("why {second}")), (Some(0), whole));
+    let (status, text) = ask(&format!("why {first}"));
     assert_eq!(status, Some(1), "{text}");
-    assert!(text.contains("inc-13 is left out"), "{text}");
-    assert_eq!(ask("replay inc-35").0, Some(2));
+    assert!(text.contains(&format!("{first} is left out")), "{text}");
+    assert_eq!(ask(&format!("replay {second}")).0, Some(2));
 
     let report = "report --since 2020-01-01 -o json";
     let view = |json: &str| -> IncidentsView {
@@ -217,7 +227,7 @@ fn part_answers_for_its_whole_incidents_and_names_the_others() {
     let of_part = view(&ask(report).1);
     assert_eq!(of_part.incidents, all.incidents);
     assert_eq!(of_part.left_out, [oldest.id].into());
-    assert!(totals(&of_part).contains("left out, with their paging alerts: inc-13"));
+    assert!(totals(&of_part).contains(&format!("left out, with their paging alerts: {first}")));
 }
 
 #[test]

@@ -150,7 +150,6 @@ pub struct PeerReport {
     pub changes_denied: ChangesDenied,
     /// Its problems with authentication to Kafka.
     #[serde(default)]
-    #[serde(rename = "login_problems")]
     pub authentication_problems: AuthenticationProblems,
     pub pause_file: PauseFile,
     /// What the trio leader should record about it.
@@ -177,7 +176,6 @@ pub struct Unrecorded {
     pub refusals: Option<RefusalBatch>,
     /// Its fast failovers that Kafka has responded after their step had ended.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[serde(rename = "late_answers")]
     pub late_responses: BTreeSet<OpenRequest>,
 }
 

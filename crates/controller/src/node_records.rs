@@ -101,7 +101,7 @@ impl NodeRecords {
 }
 
 /// Returns the audit records that a node asks for, without those that are committed already.
-pub(super) fn missing_records(node: NodeId, reported: &Unrecorded, state: &State) -> Vec<Body> {
+pub(super) fn uncommitted_records(node: NodeId, reported: &Unrecorded, state: &State) -> Vec<Body> {
     let mut records = Vec::new();
     if let Some(version) = &reported.version
         && state.node_versions.get(&node) != Some(version)

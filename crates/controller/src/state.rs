@@ -32,8 +32,7 @@ use tanist_model::settings::node::NodeSettings;
 use tanist_observe::partition_health::lost_replicas_by_broker;
 
 use tanist_model::audit::record::{
-    AuditRecord, Body, NodeVersion, OLDEST_RECORD_VERSION, PauseFile, RECORD_VERSION, Resolution,
-    Withdrawal,
+    AuditRecord, Body, NodeVersion, PauseFile, RECORD_VERSION, Resolution, Withdrawal,
 };
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::basics::ids::{
@@ -80,7 +79,6 @@ pub struct State {
     pub last_record_at: LogTime,
     /// When the present trio leader recorded its election.
     #[serde(default)]
-    #[serde(rename = "leader_elected_at")]
     pub trio_leader_elected_at: LogTime,
     /// The newest version of an audit record so far.
     pub record_version: u16,
@@ -220,9 +218,6 @@ impl State {
         };
         if version > RECORD_VERSION {
             return Err(UnappliedEntry::UnsupportedVersion(index, version));
-        }
-        if (1..OLDEST_RECORD_VERSION).contains(&version) {
-            return Err(UnappliedEntry::OutdatedVersion(index, version));
         }
 
         let record = record.map_err(|error| UnappliedEntry::Unreadable(index, error))?;

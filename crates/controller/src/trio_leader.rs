@@ -28,7 +28,7 @@ use super::failover::open_requests::{OpenRequests, add_responses};
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::request_due_reviews;
 use super::leadership_transfer::LeadershipTransfer;
-use super::node_records::missing_records;
+use super::node_records::uncommitted_records;
 use super::planning::{NewPlan, RequestSender, own_request};
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
@@ -789,7 +789,7 @@ impl TrioLeader {
             let Some(reported) = &report.unrecorded else {
                 continue;
             };
-            for body in missing_records(*node, reported, context.state) {
+            for body in uncommitted_records(*node, reported, context.state) {
                 self.records.write(IncidentRef::None, body);
             }
         }

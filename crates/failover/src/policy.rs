@@ -71,11 +71,11 @@ pub struct Limits {
     pub epochs_per_second: usize,
     /// Tanist does not act if its metadata about the cluster is older than this: five readings at
     /// the usual interval.
-    #[serde(with = "Millis", rename = "topology_age_max_ms")]
+    #[serde(with = "Millis", rename = "metadata_age_max_ms")]
     pub metadata_age_max: Duration,
     /// A replica cannot become leader if its log end offset was read longer ago than this: two
     /// readings and some delay.
-    #[serde(with = "Millis", rename = "log_end_age_max_ms")]
+    #[serde(with = "Millis", rename = "log_end_offset_age_max_ms")]
     pub log_end_offset_age_max: Duration,
     /// An older report of another node does not count. Nodes report every 250 ms.
     #[serde(with = "Millis", rename = "report_age_max_ms")]

@@ -25,7 +25,6 @@ const DELETED_KEPT_FOR: Duration = Duration::from_hours(1);
 /// The parts of the cluster whose changes are recorded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ClusterState {
-    #[serde(rename = "topology")]
     metadata: Arc<ClusterMetadata>,
     topic_settings: TopicSettings,
     controller: Option<ControllerId>,

@@ -24,7 +24,6 @@ pub struct FreshFailures {
     pub troubles: BTreeMap<BrokerId, BrokerTrouble>,
     /// Followers for which writes with `acks=all` wait.
     #[serde(with = "pairs")]
-    #[serde(rename = "not_copying")]
     pub not_fetching: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
     pub culprits: ReplicationCulprits,
     /// They show only after an election.

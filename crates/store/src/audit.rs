@@ -84,7 +84,7 @@ pub enum StoreCondition {
 pub struct OpenedStore {
     pub head: ChainHead,
     /// Number of records that the caller must append again.
-    pub missing_records: u64,
+    pub missing_audit_records: u64,
     pub condition: StoreCondition,
 }
 
@@ -92,7 +92,7 @@ impl OpenedStore {
     fn new(head: ChainHead, expected: ChainHead, condition: StoreCondition) -> Self {
         Self {
             head,
-            missing_records: expected.index.0.saturating_sub(head.index.0),
+            missing_audit_records: expected.index.0.saturating_sub(head.index.0),
             condition,
         }
     }
@@ -116,7 +116,7 @@ impl fmt::Display for OpenedStore {
             }
         }
 
-        match self.missing_records {
+        match self.missing_audit_records {
             0 => Ok(()),
             missing => write!(
                 f,

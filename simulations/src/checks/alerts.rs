@@ -26,9 +26,9 @@ const ALERT_LEFT_MAX: Duration = Duration::from_mins(5);
 const INDEPENDENT_ALERTS: [&str; 9] = [
     "paused",
     "audit-log",
-    "no-copy-to-spare",
+    "no-replica-to-spare",
     "lost-replicas",
-    "rights",
+    "permissions",
     "slow-commits",
     "chg-",
     "loss-",

@@ -300,10 +300,10 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_isr_shrinks_total{broker="3"} 0
         tanist_broker_response_seconds_sum{broker="1"} 7.004
         tanist_broker_response_seconds_count{broker="1"} 3
-        tanist_login_failures 0
+        tanist_authentication_failures 0
         tanist_certificates_expiring 1
         tanist_kafka_requests_total{api="ListOffsets"} 12
-        tanist_kafka_answer_bytes_total{api="ListOffsets"} 3400
+        tanist_kafka_response_bytes_total{api="ListOffsets"} 3400
         tanist_build_info{version="1.2.3"} 1
         tanist_mode{mode="observe"} 1
         tanist_mode{mode="approve"} 0

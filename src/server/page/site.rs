@@ -164,7 +164,7 @@ impl Site {
 
         if let Some(missing) = site.missing.get() {
             framed.page.parts.push(html! {
-                section.part id="missing-records" {
+                section.part id="missing-audit-records" {
                     @for notice in render::missing_audit_records(missing) { p { (notice) } }
                 }
             });

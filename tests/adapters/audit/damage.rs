@@ -21,7 +21,7 @@ async fn open_and_restore(dir: &Path, expected: ChainHead, damage: &str) -> Open
         .unwrap_or_else(|error| panic!("{damage}: {error}"));
     match &opened.condition {
         StoreCondition::Intact => assert_eq!(
-            (opened.head, opened.missing_records),
+            (opened.head, opened.missing_audit_records),
             (expected, 0),
             "{damage}"
         ),
@@ -31,7 +31,7 @@ async fn open_and_restore(dir: &Path, expected: ChainHead, damage: &str) -> Open
                 "{damage}"
             );
             assert_eq!(
-                (opened.head, opened.missing_records),
+                (opened.head, opened.missing_audit_records),
                 (ChainHead::GENESIS, expected.index.0),
                 "{damage}"
             );
@@ -43,7 +43,7 @@ async fn open_and_restore(dir: &Path, expected: ChainHead, damage: &str) -> Open
         }
         StoreCondition::Created => {
             assert_eq!(
-                (opened.head, opened.missing_records),
+                (opened.head, opened.missing_audit_records),
                 (ChainHead::GENESIS, expected.index.0),
                 "{damage}"
             )
@@ -202,7 +202,7 @@ fn store_damaged_while_open_is_out_of_use_until_reopened() {
         let opened = store.reopen(expected).await.expect("reopened");
         assert!(
             matches!(opened.condition, StoreCondition::Quarantined { .. })
-                && opened.missing_records == 3000,
+                && opened.missing_audit_records == 3000,
             "{opened}"
         );
 

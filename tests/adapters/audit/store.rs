@@ -28,7 +28,7 @@ fn appended_records_are_there_after_reopening() {
         let dir = tempfile::tempdir().expect("a folder");
         let (store, opened) = open(dir.path(), ChainHead::GENESIS).await.expect("opened");
         assert_eq!(
-            (opened.condition, opened.head, opened.missing_records),
+            (opened.condition, opened.head, opened.missing_audit_records),
             (StoreCondition::Created, ChainHead::GENESIS, 0)
         );
         for last in [1, 2, 50, 200] {
@@ -42,7 +42,7 @@ fn appended_records_are_there_after_reopening() {
 
         let (store, opened) = open(dir.path(), head_of(150)).await.expect("opened");
         assert_eq!(
-            (opened.condition, opened.head, opened.missing_records),
+            (opened.condition, opened.head, opened.missing_audit_records),
             (StoreCondition::Intact, head_of(200), 0)
         );
         assert_eq!(all(&store).await, links(200));
@@ -331,7 +331,7 @@ fn wrong_history_is_replaced_from_another_node() {
             .await
             .expect("reopened");
         assert_eq!(
-            (opened.head, opened.missing_records),
+            (opened.head, opened.missing_audit_records),
             (ChainHead::GENESIS, 250)
         );
         let StoreCondition::Quarantined { moved_to, why } = opened.condition else {

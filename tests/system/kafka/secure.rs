@@ -447,7 +447,7 @@ async fn watch_names_the_property_of_a_revoked_password() {
                 !line.contains("brokers_security") && !line.contains("kafka.password"),
                 "{line}"
             );
-            if line.contains("alert login") {
+            if line.contains("alert authentication") {
                 return line;
             }
         }
@@ -583,7 +583,7 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
 }
 
 fn authentication_failed(status: &Value, id: u8, failure: &str) -> bool {
-    let expected = serde_json::json!({ "unknown": { "login_failed": failure } });
+    let expected = serde_json::json!({ "unknown": { "authentication_failed": failure } });
     let all = reachability(status, id);
     all.len() == 3 && all.iter().all(|state| **state == expected)
 }

@@ -474,7 +474,7 @@ pub(super) fn spare_replica_problem(
         metadata,
     );
 
-    Some(AlertProblem::ticket("no-copy-to-spare", text, after))
+    Some(AlertProblem::ticket("no-replica-to-spare", text, after))
 }
 
 /// Returns the partitions with fewer replicas than most of their topic, unless an incident

@@ -18,7 +18,7 @@ use tanist_text::render::alerts::AlertText;
 use tanist_text::render::answer::groups::GroupAlerts;
 
 /// The key of the alert about nodes that cannot authenticate to Kafka.
-pub(super) const AUTHENTICATION: &str = "login";
+pub(super) const AUTHENTICATION: &str = "authentication";
 
 /// The key of the alerts about Kafka's controllers. If more of them fail, the alert changes.
 pub(super) const KAFKA_CONTROLLERS: &str = "kafka-controllers";

@@ -107,7 +107,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         .collect();
     if !denied.is_empty() && policy.mode != Mode::Observe {
         problems.push(AlertProblem::ticket(
-            "rights",
+            "permissions",
             changes_denied(&denied),
             Duration::ZERO,
         ));

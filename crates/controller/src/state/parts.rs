@@ -114,11 +114,6 @@ pub enum UnappliedEntry {
          {RECORD_VERSION}: upgrade Tanist"
     )]
     UnsupportedVersion(RaftIndex, u16),
-    #[error(
-        "entry {0} has an audit record of version {1}, from a build before Tanist 0.1.0: export \
-         the audit log with that build, and start all nodes with empty data folders"
-    )]
-    OutdatedVersion(RaftIndex, u16),
 }
 
 impl PendingApproval {

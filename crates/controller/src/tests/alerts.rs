@@ -234,10 +234,10 @@ fn refused_authentication_of_several_nodes_raises_one_ticket() {
     world.commit_for_seconds(15);
     assert_eq!(
         active(&world),
-        ["Ticket login: n1, n2 and n3 cannot authenticate to Kafka"]
+        ["Ticket authentication: n1, n2 and n3 cannot authenticate to Kafka"]
     );
 
-    let details = &world.controller.state().alerts["login"].details;
+    let details = &world.controller.state().alerts["authentication"].details;
     assert_eq!(
         details.iter().filter(|detail| *detail == reason).count(),
         1,
@@ -260,7 +260,7 @@ fn refused_authentication_pages_if_writes_have_stopped() {
         alerts.retain(|alert| alert.starts_with("Page"));
         alerts
     };
-    let page = ["Page login: writes to b1 have stopped, and authentication fails there"];
+    let page = ["Page authentication: writes to b1 have stopped, and authentication fails there"];
     let all: BTreeSet<BrokerId> = (1..=3).map(BrokerId).collect();
 
     let mut world = auto();
@@ -298,7 +298,13 @@ fn credentials_that_all_brokers_refuse_blame_none_of_them() {
     );
     world.growing.clear();
     world.commit_for_seconds(30);
-    assert!(!world.controller.state().alerts.contains_key("login"));
+    assert!(
+        !world
+            .controller
+            .state()
+            .alerts
+            .contains_key("authentication")
+    );
 }
 
 fn fill_disk(world: &mut World, percent: u64) {
@@ -460,7 +466,7 @@ fn missing_permission_raises_a_ticket_before_a_change_fails() {
     world.commit_for_seconds(15);
     assert_eq!(
         active(&world),
-        ["Ticket rights: Kafka refuses changes from n1"]
+        ["Ticket permissions: Kafka refuses changes from n1"]
     );
 }
 

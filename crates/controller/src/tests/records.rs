@@ -58,11 +58,7 @@ fn state_survives_encoding_and_decoding() {
 
 #[test]
 fn node_stops_at_a_record_that_it_cannot_read() {
-    for (version, advice) in [
-        (2, "empty data folders"),
-        (RECORD_VERSION, "on all nodes"),
-        (999, "upgrade Tanist"),
-    ] {
+    for (version, advice) in [(RECORD_VERSION, "on all nodes"), (999, "upgrade Tanist")] {
         let mut world = auto();
         let before = world.controller.state().clone();
         let entry = format!(r#"{{"body":{{"from_the_future":{{}}}},"version":{version}}}"#);

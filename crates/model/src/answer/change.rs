@@ -37,7 +37,6 @@ pub struct ChangeSummary {
     /// An estimate from the sizes of the partitions and the reassignment throttle, if there is one.
     pub seconds_left: Option<u64>,
     /// How many partitions still have to be reassigned, and how many there are in all steps.
-    #[serde(rename = "copying")]
     pub reassigning: Option<(u32, u32)>,
     /// Why Tanist cannot do now what the status says, such as stop the reassignments of a paused
     /// change.

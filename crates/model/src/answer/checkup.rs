@@ -50,10 +50,8 @@ pub struct Checkup {
     pub session_timeout: Duration,
     pub access: BTreeMap<Ability, Access>,
     /// Operations on the cluster that the user may perform although Tanist never does.
-    #[serde(rename = "unneeded_rights")]
     pub unneeded_permissions: Vec<String>,
     /// The same for topics.
-    #[serde(rename = "unneeded_topic_rights")]
     pub unneeded_topic_permissions: Vec<String>,
     /// The settings that decide what Tanist does after a failure.
     pub settings: CheckupSettings,
@@ -73,7 +71,6 @@ pub enum AddressProblem {
     /// There is no connection, for this reason.
     Unreachable(String),
     /// The broker refuses the user, password or token, and gives this reason.
-    #[serde(rename = "login_refused")]
     AuthenticationRefused(String),
     /// This broker responds instead.
     OtherBroker(BrokerId),
@@ -126,7 +123,6 @@ pub enum ModeSource {
 pub enum Ability {
     ReadMetadata,
     ReadTopicSettings,
-    #[serde(rename = "read_log_ends")]
     ReadLogEndOffsets,
     ReadQuorum,
     ReadReassignments,
@@ -137,10 +133,8 @@ pub enum Ability {
     AddPartitions,
     ChangeTopicSettings,
     CreateTopics,
-    #[serde(rename = "throttle_copies")]
     ThrottleReassignments,
     /// Read the leader epochs and open transactions of a partition that has no leader.
-    #[serde(rename = "compare_copies")]
     CompareReplicas,
 }
 
@@ -150,14 +144,12 @@ pub enum Ability {
 pub enum Access {
     Allowed,
     /// The user lacks the permission that [`Ability::permission`] names.
-    #[serde(rename = "missing_right")]
     MissingPermission,
     /// The cluster does not offer the request. This is common for managed services.
     NotOffered,
     /// The cluster offers the request but refuses it, for this reason.
     Refused(String),
     /// There was no response, for this reason.
-    #[serde(rename = "unanswered")]
     NoResponse(String),
 }
 

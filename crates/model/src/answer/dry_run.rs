@@ -312,7 +312,6 @@ pub struct Silence {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SilenceEnd {
-    #[serde(rename = "answered")]
     Responded,
     /// No audit record shows a response, so the silence may have lasted longer.
     NotRecorded,

@@ -203,7 +203,7 @@ pub struct Diagnosis {
     pub rates: Option<Rates>,
     /// The mean response time of the partition's leader or of the group's coordinator, whichever is
     /// slower.
-    #[serde(with = "OptionalMillis", rename = "kafka_answers_in_ms")]
+    #[serde(with = "OptionalMillis", rename = "kafka_responds_in_ms")]
     pub kafka_responds_in: Option<Duration>,
 }
 

@@ -69,7 +69,6 @@ impl Availability {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionsAtRisk {
     /// Partitions with several replicas that need all of those that are in sync.
-    #[serde(rename = "no_copy_to_spare")]
     pub no_replica_to_spare: u32,
     /// Partitions whose records are lost if one disk fails.
     pub one_replica: u32,

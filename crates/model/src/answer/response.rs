@@ -57,7 +57,7 @@ pub enum OperatorResponse {
     Record(Box<AuditEntry>),
     Verified(Box<AuditVerification>),
     /// An answer from an audit log that lacks records. The HTTP API and `-o json` show the answer
-    /// as usual, with the field `missing_records` beside it.
+    /// as usual, with the field `missing_audit_records` beside it.
     #[schemars(skip)]
     Incomplete {
         answer: Box<OperatorResponse>,
@@ -100,7 +100,6 @@ pub enum OperatorResponse {
         plan: Option<PlanDigest>,
         /// The change for which Kafka continues to move data although Tanist is now paused.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[serde(rename = "copying")]
         reassigning: Option<ChangeId>,
     },
     /// The approval counts, but `missing` more people must approve the plan.

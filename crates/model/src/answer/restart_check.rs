@@ -83,7 +83,6 @@ pub enum RestartObjection {
     PlanRunning { plan: PlanDigest },
     /// Kafka moves replicas for a change. If a broker stops, the reassignment can begin again from
     /// the start.
-    #[serde(rename = "copying")]
     Reassigning {
         change: ChangeId,
         seconds_left: Option<u64>,

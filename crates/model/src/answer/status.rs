@@ -271,7 +271,6 @@ pub enum FailbackDelay {
     /// The broker must first get back the replicas that it has lost.
     LostReplicas,
     /// The time began again, because the broker paused for seconds.
-    #[serde(rename = "answered_late")]
     RespondedLate,
     /// The broker has paused several times in the last minutes. The time does not count until that
     /// is over.
@@ -279,7 +278,6 @@ pub enum FailbackDelay {
     /// The broker responds slowly or replicates late, while most others do not.
     Slow,
     /// The broker is suspected. It first gets one canary partition.
-    #[serde(rename = "needs_trial")]
     NeedsCanary,
     /// The broker is suspected, and only a person can end that.
     NeedsPerson,

@@ -44,7 +44,6 @@ pub enum Measure {
     /// What producers send to a topic.
     BytesPerSecond,
     /// How long a broker needs for pings, as the mean of 15 s.
-    #[serde(rename = "answer_microseconds")]
     ResponseMicroseconds,
     Leaders,
     /// The lag of the replica that is farthest behind.

@@ -62,7 +62,6 @@ pub enum Body {
     Initialized {
         cluster: ClusterId,
     },
-    #[serde(rename = "leader_elected")]
     TrioLeaderElected,
     /// A node has become a voter, for the first time or with a new data directory.
     MemberJoined {

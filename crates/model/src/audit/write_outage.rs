@@ -42,7 +42,6 @@ pub enum Unseen {
     /// It had begun before the trio leader watched the cluster.
     Beginning,
     /// The trio leader has changed, and the time without one is left out.
-    #[serde(rename = "without_leader")]
     WithoutTrioLeader,
     /// Brokers show new metadata before they have applied it, which takes 2 ms for each partition.
     ManyPartitions,

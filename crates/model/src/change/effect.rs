@@ -35,7 +35,6 @@ pub struct ChangeEffect {
     #[serde(with = "Millis", rename = "took_ms")]
     pub took: Duration,
     /// The size of the new replicas. `None` if there are none, or if the size of one is unknown.
-    #[serde(rename = "copied_bytes")]
     pub moved_bytes: Option<u64>,
     /// Empty if nothing is worse than before.
     pub worse: Vec<Worsening>,

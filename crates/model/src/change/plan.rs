@@ -359,7 +359,6 @@ pub enum ChangeWarning {
     /// It is not known whether the Kafka Streams applications that own these topics read the topic.
     MayStopStreams { internal_topics: BTreeSet<String> },
     /// Partitions stop accepting acks=all writes as soon as one replica fails.
-    #[serde(rename = "no_copy_to_spare")]
     NoReplicaToSpare { replicas: u16, min_isr: u16 },
     /// The cluster has too few brokers for the replicas that the profile asks for.
     FewerReplicas { wanted: u16, replicas: u16 },
@@ -386,7 +385,6 @@ pub enum ChangeWarning {
     /// Producers that send larger batches of records get errors.
     RefusesLargeBatches,
     /// Kafka acknowledges a write when fewer replicas have it.
-    #[serde(rename = "fewer_copies")]
     FewerAcks,
     /// Kafka writes many small files, and brokers can run out of file descriptors.
     ManyFiles,
@@ -394,7 +392,6 @@ pub enum ChangeWarning {
     RefusesTimestamps,
     /// Kafka forgets which replicas of these partitions without a leader are complete. They are on
     /// these brokers.
-    #[serde(rename = "forgets_complete_copies")]
     ForgetsCompleteReplicas {
         partitions: NamedPartitions,
         brokers: BTreeSet<BrokerId>,
@@ -480,7 +477,6 @@ pub enum ChangeStage {
     },
     /// Cancels the reassignments, because the change is paused or a broker has failed. Then
     /// restores the order of the replicas.
-    #[serde(rename = "stop_copying")]
     StopReassigning,
     Cleanup,
 }

@@ -33,7 +33,6 @@ pub struct SurvivingReplica {
     pub last_epoch: Option<LeaderEpoch>,
     /// Where that epoch begins. Logs without this epoch have other records from here on, or none.
     pub last_epoch_start: Offset,
-    #[serde(rename = "log_end")]
     pub log_end_offset: Offset,
     /// This replica knows that the records before this offset were acknowledged. Later ones may
     /// have been, too.
@@ -107,7 +106,6 @@ impl RecoveryLoss {
 /// A replica that Kafka could elect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ElectableReplica {
-    #[serde(rename = "copy")]
     pub replica: SurvivingReplica,
     pub loss: Loss,
 }
@@ -119,7 +117,6 @@ pub struct ElectableReplica {
 #[serde(rename_all = "snake_case")]
 pub enum MissingReplica {
     /// Kafka lists the broker as active, but it does not respond, or its log directory has failed.
-    #[serde(rename = "no_answer")]
     NoResponse,
     Down,
     /// Kafka accepts no list of replicas with this broker, so the recovery removes its replica.
@@ -244,7 +241,6 @@ impl PartitionRecovery {
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryObstacle {
     /// No replica responds.
-    #[serde(rename = "no_copy")]
     NoReplica,
     /// Tanist lacks the `Read` permission on the topic, without which Kafka does not tell the
     /// epochs.
@@ -254,7 +250,6 @@ pub enum RecoveryObstacle {
     /// This broker responds and may have the best replica, but Kafka elects no fenced broker.
     FencedButRunning(BrokerId),
     /// A reassignment is still adding the best replica, and Kafka deletes it if that is cancelled.
-    #[serde(rename = "best_copy_is_being_added")]
     BestReplicaIsBeingAdded,
     /// Kafka accepts no new order of replicas that names a cordoned broker (KIP-1066).
     Cordoned,

@@ -168,7 +168,6 @@ pub enum ChangeRefusal {
         partitions: NamedPartitions,
     },
     /// The broker cannot be drained, because these partitions of it have no leader.
-    #[serde(rename = "no_leader_to_copy_from")]
     NoLeaderToFetchFrom {
         broker: BrokerId,
         partitions: NamedPartitions,
@@ -191,7 +190,6 @@ pub enum ChangeRefusal {
     CannotRecover(Unrecovered),
     /// Since the recovery was planned, a broker has returned or failed, or Kafka has elected the
     /// replica for which it had waited. Earlier steps may have recovered other partitions.
-    #[serde(rename = "copies_changed")]
     SurvivingReplicasChanged,
     /// These brokers lead instead of the best replicas, so more records may be lost than planned.
     OtherReplicaElected {

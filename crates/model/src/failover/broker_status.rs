@@ -88,12 +88,10 @@ pub struct BrokerOutage {
     #[serde(default, skip_serializing_if = "is_default")]
     pub moved_away_twice: PartitionSet,
     /// Whether Kafka has neither responded to nor carried out a fast failover.
-    #[serde(rename = "has_unanswered_failover")]
     pub has_failover_without_response: bool,
     /// The canary partition that people were last asked to approve. Later plans keep it,
     /// because an answer counts only for the same plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "proposed_trial")]
     pub proposed_canary: Option<PartitionId>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub reviews: OutageReviews,
@@ -104,7 +102,6 @@ pub struct BrokerOutage {
     /// start by itself just when replication heals, or under a new trio leader that lacks the
     /// readings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "gap_left_to_person")]
     pub loss_left_to_person: Option<BlockingFollowers>,
 }
 
@@ -130,7 +127,6 @@ pub struct Repair {
     /// The broker's last canary partition, if its followers did not fetch. The failback then waits
     /// until they do, or until a person starts it again.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(rename = "failed_trial")]
     pub failed_canary: Option<Canary>,
 }
 
@@ -171,7 +167,6 @@ pub enum Phase {
     /// The broker shows no failure any more, and waits for its failback.
     Recovering,
     /// The broker leads its canary partition, to show that it can.
-    #[serde(rename = "on_trial")]
     LeadsCanary(Canary),
 }
 
@@ -183,7 +178,6 @@ pub struct Canary {
     pub began_at: LogTime,
     /// Whether the canary partition fails unless followers fetch a new record. Otherwise, it fails
     /// only if they stay behind.
-    #[serde(rename = "needs_copy")]
     pub needs_fetch: bool,
 }
 
@@ -204,11 +198,9 @@ pub enum Suspicion {
 #[serde(rename_all = "snake_case")]
 pub enum Proof {
     /// It leads a partition that gets records, and its followers replicate them.
-    #[serde(rename = "followers_copied")]
     FollowersFetched,
     /// Its canary partition had no records to replicate. A suspected broker gets such a partition
     /// only from a person.
-    #[serde(rename = "nothing_to_copy")]
     NothingToFetch,
     PersonAgrees(Person),
 }
@@ -219,12 +211,10 @@ pub enum Proof {
 pub enum Transition {
     Recovered,
     /// The broker does not lead its canary partition, so that partition shows nothing.
-    #[serde(rename = "trial_abandoned")]
     CanaryAbandoned,
     /// The followers have not all fetched a new record in time. The broker keeps the partition: it
     /// may be healthy, and another election would delete the records that only it has. If it is
     /// broken, its writes get stuck, and an ordinary failover follows.
-    #[serde(rename = "trial_failed")]
     CanaryFailed,
     /// Its canary partition has passed, if it has one, and all suspicions end.
     Cleared(Proof),

@@ -223,7 +223,6 @@ pub enum NoPlan {
     /// Kafka refuses every new order of these partitions, because they have a replica on this
     /// unregistered broker.
     ReplicaUnregistered(BrokerId, PartitionSet),
-    #[serde(rename = "topology_unknown")]
     MetadataUnknown,
     /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it
     /// returns or Kafka fences it.
@@ -236,7 +235,6 @@ pub enum NoPlan {
     /// The broker responds slowly or replicates late, so it does not lead again yet.
     Slow,
     /// When the broker led one partition again, the followers did not fetch from it.
-    #[serde(rename = "not_copied")]
     NotReplicated,
     /// The broker is suspected, and no canary partition can show whether it is repaired.
     NotProven,

@@ -117,7 +117,6 @@ pub enum NoFastFailover {
     SwitchedOff,
     UntestedRelease,
     /// Kafka has not responded to an earlier request of this kind.
-    #[serde(rename = "unanswered")]
     NoResponse,
     Reassigning,
     /// Kafka might refuse a list of these replicas, because a broker is cordoned or not registered.
@@ -136,7 +135,6 @@ pub enum NoFastFailover {
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
     /// The broker is only silent and may be pausing, and the ISR would shrink to one member.
-    #[serde(rename = "only_other_copy")]
     OnlyOtherReplica,
     /// The broker is only silent and may be pausing, and has too many busier partitions.
     MayOnlyPause,
@@ -160,7 +158,6 @@ pub struct OpenRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestEnd {
-    #[serde(rename = "answered")]
     Responded,
     /// The brokers that may have held it have stopped, or have been connected to the controllers
     /// for long enough.

@@ -228,7 +228,6 @@ pub enum ProbeError {
     /// Kafka refused the request. The broker itself works.
     Denied,
     /// This node could not authenticate. The broker itself may work.
-    #[serde(rename = "login_failed")]
     AuthenticationFailed(AuthenticationFailure),
     /// The connection was accepted, and closed before the first response. A proxy that cannot reach
     /// its broker does that, and so does a healthy broker with too many connections.
@@ -242,7 +241,6 @@ pub enum ProbeError {
     /// The broker belongs to another cluster than the configured one.
     WrongCluster,
     /// No broker or controller responded in time.
-    #[serde(rename = "no_answer")]
     NoResponse,
     /// The response is older than the event that it should explain.
     Stale,
@@ -517,7 +515,7 @@ pub struct BrokerObservation {
     /// How long responses usually take at the moment, if clients notice it.
     #[serde(
         with = "OptionalMillis",
-        rename = "slow_answers_ms",
+        rename = "slow_responses_ms",
         default,
         skip_serializing_if = "Option::is_none"
     )]

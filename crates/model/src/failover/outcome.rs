@@ -237,7 +237,6 @@ pub enum StepStatus {
     NotSent(NotSentReason),
     Refused(StepRefusal),
     /// The request got no response. Tanist reads the state back and never sends the request again.
-    #[serde(rename = "unanswered")]
     NoResponse,
     /// Kafka responded, but its metadata does not show the change.
     NotConfirmed,
@@ -272,7 +271,6 @@ pub enum StepRefusal {
     /// The partition no longer has its replica on the failed broker.
     ReplicaLost,
     /// The new leader works, but its followers do not fetch from it.
-    #[serde(rename = "not_copied")]
     NotReplicated,
     /// The user of this node lacks a permission that only requested changes need.
     ChangeDenied,
@@ -306,7 +304,6 @@ pub enum NotSentReason {
     /// The last check before an unregistration could not tell whether the broker responds.
     BrokerMayBeAlive,
     /// The new leaders lacked too many records, or an unknown number.
-    #[serde(rename = "gap")]
     MissingRecords,
 }
 
@@ -329,7 +326,6 @@ pub enum FailoverStage {
     Confirmed,
     Committed,
     Sent(u16),
-    #[serde(rename = "answered")]
     Responded(u16),
     /// Two brokers confirm the new leader.
     Verified,

@@ -30,7 +30,6 @@ pub enum ElectionObstacle {
     /// It leads the partition now, and has dropped out of the ISRs of other leaders.
     LeftIsrs,
     /// It would lead, and lacks more records than [the limit](super::missing_records).
-    #[serde(rename = "gap")]
     MissingRecords,
     /// It leads the partition now and may take records, but Tanist cannot read how many.
     UnreadLeader,

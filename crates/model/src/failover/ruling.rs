@@ -109,7 +109,6 @@ pub enum Objection {
     },
     /// A new leader would wait for members of its ISR, or lacks too many records. A person can
     /// override this objection.
-    #[serde(rename = "cannot_copy")]
     WouldStallOrTruncate(BlockingFollowers),
     /// The new order would change the set of replicas, or elect another leader than the plan says.
     NotAPermutation {
@@ -145,7 +144,6 @@ pub enum Objection {
         limit: u32,
     },
     /// This leader may still run, and may have too many records that its followers lack.
-    #[serde(rename = "gap_unknown")]
     MissingRecordsUnknown(BrokerId),
     /// Writes would wait for these followers after an election, and the failure may end sooner.
     FollowersLag(BTreeSet<BrokerId>),

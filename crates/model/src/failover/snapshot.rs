@@ -33,37 +33,30 @@ pub struct Snapshot {
     pub reports: BTreeMap<NodeId, ReceivedReport>,
     /// All Tanist nodes. A majority counts all of them, even those without a report.
     pub voters: BTreeSet<NodeId>,
-    #[serde(rename = "topology")]
     pub metadata: Arc<ClusterMetadata>,
-    #[serde(with = "Millis", rename = "topology_age_ms")]
+    #[serde(with = "Millis", rename = "metadata_age_ms")]
     pub metadata_age: Duration,
     /// The brokers that have sent the metadata.
-    #[serde(rename = "topology_sources")]
     pub metadata_sources: BTreeSet<BrokerId>,
     /// The partitions for which the age and the sources hold. No plan may name others.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
-    #[serde(rename = "topology_scope")]
     pub metadata_scope: ReadScope,
     /// The load of each broker in the whole cluster. `metadata` may contain only the partitions
     /// that the decision affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
     /// From the regular readings, which are some seconds old. Idle replicas of large brokers can
     /// be missing.
-    #[serde(rename = "log_ends")]
     pub log_end_offsets: PerReplica<LogEndOffset>,
     /// The log end offsets of in-sync followers, read after the first sign that their leader has
     /// failed.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
-    #[serde(rename = "fresh_log_ends")]
     pub fresh_log_end_offsets: PerReplica<LogEndOffset>,
     /// What in-sync followers lack of their leaders' logs. Those that lack nothing have no entry.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
-    #[serde(rename = "gaps")]
     pub missing_records: PerReplica<MissingRecords>,
     /// Partitions whose missing records are not known, because their leader does not respond, and
     /// may have got many records since its last reading.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
-    #[serde(rename = "unknown_gaps")]
     pub missing_records_unknown: PartitionSet,
     /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
     /// missing.
@@ -113,7 +106,6 @@ pub struct Snapshot {
     pub stuck: Vec<(StuckRemedy, PartitionSet)>,
     /// Brokers that fetch from no leader, with the signs of that in the whole cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(rename = "not_copying")]
     pub not_fetching: BTreeMap<BrokerId, BTreeSet<ElectionObstacle>>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
@@ -282,9 +274,7 @@ pub struct IsolationLimits {
 #[serde(rename_all = "snake_case")]
 pub enum MissingData {
     Report(NodeId),
-    #[serde(rename = "topology")]
     ClusterMetadata,
-    #[serde(rename = "log_ends")]
     LogEndOffsets(BrokerId),
     Probe(ProbeKind, ProbeError),
     /// The effective `min.insync.replicas` of some topics is unknown.

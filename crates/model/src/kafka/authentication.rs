@@ -68,7 +68,6 @@ pub enum AuthenticationFailure {
     /// The broker could not prove that it knows the password.
     BrokerNotAuthentic,
     /// The broker did not follow the authentication protocol.
-    #[serde(rename = "invalid_answer")]
     InvalidResponse,
 }
 
@@ -116,7 +115,6 @@ pub struct AuthenticationProblems {
     #[serde(default)]
     pub has_expired_certificate: bool,
     /// Kafka would refuse changes that this node may have to make.
-    #[serde(rename = "lacks_rights")]
     pub lacks_permissions: bool,
     /// A broker responds, but the node cannot reach the addresses in `advertised.listeners`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

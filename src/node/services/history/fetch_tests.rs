@@ -83,7 +83,7 @@ impl TestNetwork {
         let peers = peers.iter().copied().map(NodeId).collect();
         let opened = OpenedStore {
             head,
-            missing_records: 0,
+            missing_audit_records: 0,
             condition: StoreCondition::Intact,
         };
 
@@ -170,7 +170,7 @@ async fn lost_history_is_fetched_in_several_responses() {
 }
 
 #[tokio::test]
-async fn new_records_wait_for_missing_records() {
+async fn new_records_wait_for_missing_audit_records() {
     let records = history("true", 60);
     let (old, new) = records.split_at(50);
     let mut network = TestNetwork::open();

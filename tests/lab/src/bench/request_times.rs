@@ -9,7 +9,6 @@ use tanist_model::failover::outcome::{FailoverStage, TimelineEntry};
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct RequestTimes {
     pub(super) sent_ms: u64,
-    #[serde(rename = "answered_ms")]
     pub(super) responded_ms: u64,
 }
 

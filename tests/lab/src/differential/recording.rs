@@ -50,7 +50,6 @@ pub struct StageRecord {
     pub stage: ReadingStage,
     /// Kafka's responses since the last stage: `ok` or the name of an error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "answers")]
     pub responses: Vec<String>,
     /// How long the awaited changes took.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -76,7 +75,6 @@ pub struct StageRecord {
     pub acks_all: BTreeMap<String, String>,
     /// How each replica's log end offset compares with the leader's.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(rename = "log_ends")]
     pub log_end_offsets: BTreeMap<String, String>,
 }
 

@@ -10,15 +10,15 @@ use serde_json::{Map, Value};
 use super::AuditRecord;
 
 /// The newest version of the record format. A node stops at a record that it cannot read.
-pub const RECORD_VERSION: u16 = 12;
+pub const RECORD_VERSION: u16 = 1;
 
 /// The format of Tanist 0.1.0. Never raise it: people keep their audit logs for years.
-pub const OLDEST_RECORD_VERSION: u16 = 12;
+pub const OLDEST_RECORD_VERSION: u16 = 1;
 
 /// Returns the JSON Schema of a version, or `None` if this build does not know the version.
 pub fn frozen_schema(version: u16) -> Option<Value> {
     let text = match version {
-        12 => include_str!("../../../../../proto/records-12.json"),
+        1 => include_str!("../../../../../proto/records-1.json"),
         _ => return None,
     };
     serde_json::from_str(text).ok()

@@ -20,7 +20,6 @@ pub struct LeaderChoice {
     pub candidates: Vec<Candidate>,
     /// Which log end offsets the lags come from. `None` if no candidate has a score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "log_ends")]
     pub log_end_offsets: Option<LogEndOffsetsAge>,
     /// The records that the chosen broker lacks although another follower has them, in all
     /// partitions where that is more than the noise.
@@ -214,7 +213,6 @@ pub enum Ineligible {
     FailedBroker,
     /// The replica is neither in the ISR nor, if the ISR is empty, in the ELR.
     NotInIsr,
-    #[serde(rename = "log_end_unknown")]
     LogEndOffsetUnknown,
     /// No majority of the nodes can reach the broker.
     Unreachable,
@@ -237,7 +235,6 @@ pub enum Ineligible {
     FollowerStalled,
     /// The leader may still run, and the number of missing records is unknown or a follower is too
     /// far behind.
-    #[serde(rename = "gap_unknown")]
     MissingRecordsUnknown,
     /// The partition has returned to the failed broker after each of two failovers.
     KeepsReturning,

@@ -32,7 +32,10 @@ pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
     };
 
     if let Some(missing) = missing {
-        fields.insert("missing_records".to_owned(), serde_json::to_value(missing)?);
+        fields.insert(
+            "missing_audit_records".to_owned(),
+            serde_json::to_value(missing)?,
+        );
     }
 
     let actions = actions_of(answer);

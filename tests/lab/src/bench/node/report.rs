@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn table_shows_the_highest_node_and_missed_failovers() {
-        let in_time = run(&json!({ "sent_ms": 70, "answered_ms": 120 }));
+        let in_time = run(&json!({ "sent_ms": 70, "responded_ms": 120 }));
         let text = table(&[&in_time, &run(&Value::Null)]).to_string();
         for cell in ["15.0 %", "41 MiB (50)", "70 ms, and no failover in 1"] {
             assert!(text.contains(cell), "{cell} is missing in\n{text}");
