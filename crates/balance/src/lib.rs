@@ -4,8 +4,9 @@
 //! [`balance_leaders`] moves no data. [`balance_replicas`] also moves replicas. [`place_replicas`]
 //! chooses brokers for new replicas.
 //!
-//! Each move concerns another partition, and none needs the space that another one frees. So the
-//! first moves of a plan are a valid plan too, and moves can run at the same time.
+//! A plan moves each partition at most once, and no move needs the disk space that another move
+//! frees. So a plan stays valid if its last moves are cut off, and its moves can run at the same
+//! time.
 
 mod place;
 mod relieve;
@@ -32,7 +33,7 @@ pub struct BalanceInput {
     pub partitions: Vec<PlacedPartition>,
 }
 
-/// Where a broker is, and what the optimiser may give to it.
+/// A broker's rack and disk size, and whether the optimiser may give it replicas and leadership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerCapacity {
     /// Brokers without a rack count as one rack.
@@ -49,19 +50,21 @@ pub struct BrokerCapacity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlacedPartition {
     pub id: PartitionId,
-    /// The first one is the preferred leader.
+    /// The brokers that have a replica. The first one is the preferred leader.
     pub replicas: Vec<BrokerId>,
     /// The size of one replica.
     pub bytes: u64,
-    /// What producers write.
+    /// How many bytes per second producers write to the partition.
     pub bytes_in_per_sec: u64,
-    /// What consumers read. If unknown, the optimiser assumes that consumers read everything once.
+    /// How many bytes per second consumers read. If that is unknown, the optimiser assumes that
+    /// consumers read each record once.
     pub bytes_out_per_sec: Option<u64>,
     /// `false` if the partition must stay as it is, for example because Kafka is reassigning it.
     pub movable: bool,
 }
 
-/// What the moves must not exceed. By default, they transfer any amount and fill disks up to 80 %.
+/// The limits for the moves of a plan. By default, moves may transfer any amount of data, and may
+/// fill disks up to 80 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalanceLimits {
     /// How many bytes all moves together may transfer.
@@ -79,13 +82,14 @@ impl Default for BalanceLimits {
     }
 }
 
-/// The moves, and what they change.
+/// The optimiser's result: the moves, and how evenly the load is spread before and after them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Balance {
-    /// Repairs come first, then the most useful moves. Empty if the cluster would improve by less
-    /// than 1 %.
+    /// Moves that repair a broken rule come first, then the most useful ones. Empty if nothing is
+    /// repaired and the balance would improve by less than 1 %.
     pub moves: Vec<ReplicaMove>,
-    /// Goals for which all brokers have little load are missing.
+    /// The balance before and after the moves, for each kind of load. A kind is left out if all
+    /// brokers have little of it.
     pub goals: Vec<GoalProgress>,
     /// Partitions that are too large for any broker. Only producers can fix this, for example with
     /// more partitions or other keys.
@@ -96,11 +100,12 @@ pub struct Balance {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaMove {
     pub partition: PartitionId,
-    /// Empty for a new partition.
+    /// The replicas before the move. Empty for a new partition.
     pub old: Vec<BrokerId>,
-    /// The first one is the preferred leader.
+    /// The replicas after the move. The first one is the preferred leader.
     pub new: Vec<BrokerId>,
-    /// What Kafka replicates. 0 if only the order changes.
+    /// How many bytes Kafka must replicate for this move. 0 if only the order of the replicas
+    /// changes.
     pub bytes_to_move: u64,
     /// The rule that the partition broke before, if the move repairs it.
     pub repairs: Option<BrokenRule>,
@@ -115,7 +120,8 @@ pub enum BrokenRule {
     FullDisk,
 }
 
-/// The load of the fullest broker in percent of the mean: 100 is perfect.
+/// For one kind of load, the load of the fullest broker before and after the moves, in percent of
+/// the mean. 100 is a perfect balance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GoalProgress {
     pub goal: Goal,
@@ -128,14 +134,14 @@ pub struct GoalProgress {
 pub struct OversizedPartition {
     pub partition: PartitionId,
     pub goal: Goal,
-    /// The partition's share of a broker's mean load.
+    /// The load of the partition's leader, in percent of a broker's mean load.
     pub percent: u64,
 }
 
-/// Replicas that need a broker.
+/// A request to choose brokers for replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Placement {
-    /// New partitions with the load that is expected. Their replicas are ignored.
+    /// Places new partitions, given their expected load. Their `replicas` fields are ignored.
     NewPartitions {
         partitions: Vec<PlacedPartition>,
         replication_factor: usize,

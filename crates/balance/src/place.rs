@@ -8,10 +8,11 @@ use super::search::{Partition, Search, SmallLoads};
 use super::{Balance, BalanceInput, BalanceLimits, PlacedPartition, Placement, PlacementRefusal};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 
-/// Chooses the least loaded broker in a rack that the partition does not use yet.
+/// Chooses a broker for each new replica: the least loaded one in a rack that the partition does
+/// not use yet.
 ///
-/// Ignores `bytes_to_move_max`. New partitions also spread over the brokers if some of these have
-/// little load, because nobody knows the load of a new topic.
+/// Ignores `bytes_to_move_max`. New partitions are spread over all brokers, even if some brokers
+/// have much less load than others, because the load of a new topic is not known yet.
 ///
 /// # Errors
 ///
@@ -65,7 +66,8 @@ pub fn place_replicas(
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Spread {
     ByLoad,
-    /// First by the number of replicas that this plan adds.
+    /// Prefers the broker that has got the fewest replicas from this plan. The load only breaks a
+    /// tie.
     OverBrokers,
 }
 
@@ -137,7 +139,7 @@ impl Search<'_> {
         replication_factor: impl Fn(usize) -> usize,
         spread: Spread,
     ) -> Result<(), PlacementRefusal> {
-        // Large partitions find a place more easily while all brokers have space.
+        // Place the largest partitions first, while all brokers still have space for them.
         partitions.sort_by_key(|partition| {
             let found = self.partitions.get(*partition);
             Reverse(found.map_or(0, |found| found.source.bytes))
@@ -189,7 +191,8 @@ impl Search<'_> {
         self.check_racks(&partitions)
     }
 
-    /// Refuses if a partition has lost a rack although it has enough replicas to keep it.
+    /// Refuses the placement if a partition spans fewer racks than before, although it has enough
+    /// replicas to span more.
     fn check_racks(&self, partitions: &[usize]) -> Result<(), PlacementRefusal> {
         let mut without_disk = Vec::new();
         let mut without_rack = Vec::new();
@@ -203,7 +206,8 @@ impl Search<'_> {
                 continue;
             }
 
-            // If brokers in another rack were usable, only their disks were too full.
+            // If a rack that the partition does not use has a usable broker, that broker was not
+            // chosen because its disk is too full.
             let has_other_rack = self
                 .brokers
                 .iter()
@@ -219,8 +223,10 @@ impl Search<'_> {
         refuse_if_any(without_rack, PlacementRefusal::FewerRacks)
     }
 
-    /// `held` and `added` say how many replicas each broker had before this plan, and has got since.
-    /// They decide if the load does not, as for an empty partition.
+    /// Returns the best broker for one more replica of the partition.
+    ///
+    /// `held` says how many replicas each broker had before this plan, and `added` how many it has
+    /// got since. Their sum breaks a tie in load, for example if the partition is empty.
     fn best_new_host(
         &self,
         partition: usize,
@@ -255,7 +261,8 @@ impl Search<'_> {
         Some(best)
     }
 
-    /// Lets all brokers lead about as many of these partitions.
+    /// Chooses the preferred leaders of these partitions, so that each broker leads about the same
+    /// number of them.
     fn spread_leaders(&mut self, partitions: Vec<usize>) {
         let mut led = vec![0; self.brokers.len()];
         for partition in partitions {
@@ -270,8 +277,9 @@ impl Search<'_> {
         }
     }
 
-    /// Makes the replica on the least loaded broker the preferred leader. If `led` says how many
-    /// partitions each broker leads, the lowest number counts first.
+    /// Makes the replica on the least loaded broker the preferred leader. If `led` is not empty, it
+    /// says how many partitions each broker leads. The broker that leads the fewest then wins, and
+    /// the load only breaks a tie.
     fn choose_leader(&mut self, partition: usize, led: &[usize]) {
         let Some(found) = self.partitions.get(partition) else {
             return;
@@ -334,7 +342,8 @@ impl Search<'_> {
     }
 }
 
-/// Partitions without an expected load count as average ones.
+/// Returns the new partitions. Those without an expected size and traffic get the mean of the
+/// cluster's partitions.
 fn with_expected_load(new: &[PlacedPartition], cluster: &BalanceInput) -> Vec<PlacedPartition> {
     let bytes = mean(&cluster.partitions, |placed| placed.bytes);
     let bytes_in_per_sec = mean(&cluster.partitions, |placed| placed.bytes_in_per_sec);

@@ -14,7 +14,8 @@ pub(super) enum Scope {
     Replicas,
 }
 
-/// One way to take load off a broker. It names a partition.
+/// One way to take load off a broker. The number is the partition's position in
+/// `Search::partitions`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Step {
     /// Another replica becomes the preferred leader.
@@ -23,22 +24,24 @@ pub(super) enum Step {
     Move(usize),
 }
 
-/// Some 20 rounds are enough for most clusters.
+/// The search ends after this many rounds. About 20 are enough for most clusters.
 const ROUNDS_MAX: usize = 60;
 
-/// The search considers only a few brokers of each rack for a replica, because there may be
-/// hundreds.
+/// How many of the least loaded brokers in each rack are candidates for a moved replica. There may
+/// be hundreds of brokers, too many to try them all.
 const HOSTS_PER_RACK: usize = 6;
 
-/// What a change of a partition costs at least, relative to the mean load of a broker. It keeps the
-/// number of changes low.
+/// A fixed cost that is added for each changed partition, so that the search prefers few changes.
+/// The unit is that of `MEAN`, a broker's mean load.
 const COST_OF_A_CHANGE: i64 = MEAN / 16_384;
 
-/// After so many steps, other brokers may have the least load.
+/// After this many steps, the search looks for the least loaded brokers again, because the steps
+/// have added load to those that it had found.
 const STEPS_PER_HOSTS: usize = 32;
 
 impl Search<'_> {
-    /// Brings the brokers below the limit as far as possible.
+    /// Takes load off the fullest brokers, until all are below the target load or no step helps any
+    /// more.
     pub(super) fn balance(&mut self, scope: Scope) {
         let goals = scope.goals();
         let mut level = self
@@ -49,8 +52,9 @@ impl Search<'_> {
             .unwrap_or(0);
 
         for _ in 0..ROUNDS_MAX {
-            // The fullest brokers get closer to the limit together. So if the budget runs out, all
-            // of them are better.
+            // Lower the allowed level a little in each round, so that the fullest brokers approach
+            // the target together. If the budget of bytes to move runs out, all of them have then
+            // improved.
             let above = level - self.target;
             let is_last = scope == Scope::Leaders || above < MEAN / 50;
             level = if is_last {
@@ -72,7 +76,8 @@ impl Search<'_> {
         }
     }
 
-    /// Returns the sum of what the brokers have above the limit.
+    /// Returns by how much the brokers exceed the target load, summed over all brokers and these
+    /// goals.
     fn excess_load(&self, goals: &[Goal]) -> i64 {
         let mut excess = 0;
         for broker in &self.brokers {
@@ -160,7 +165,8 @@ impl Search<'_> {
                 hosts = self.hosts(&missed);
             }
 
-            // The steps before this one may have solved what this one is for.
+            // Rate the step again. Earlier steps may already have removed the load that it was
+            // meant to remove.
             if self.effect(broker, step, level, goals) != 0
                 && let Some((gain, Reverse(to))) = self.best_choice(broker, step, &hosts)
                 && gain > 0
@@ -170,7 +176,8 @@ impl Search<'_> {
         }
     }
 
-    /// Rates how much of the load above the level a step removes, relative to what else it moves.
+    /// Rates a step: the load above `level` that it takes off the broker, divided by its cost. The
+    /// cost includes the data that it transfers, and the load that it moves needlessly.
     fn effect(&self, broker: usize, step: Step, level: i64, goals: &[Goal]) -> i64 {
         let Some(partition) = self.partitions.get(step.partition()) else {
             return 0;
@@ -195,11 +202,12 @@ impl Search<'_> {
             .sum();
         let total: i64 = Goal::ALL.iter().map(|goal| moved.of(*goal)).sum();
 
-        // The scale keeps small differences.
+        // Scale up first, so that the integer division does not round small differences away.
         useful.saturating_mul(1 << 20) / (transfer + (total - useful) + COST_OF_A_CHANGE)
     }
 
-    /// Returns the brokers that can take over, each with the gain.
+    /// Returns the brokers that could take over the leadership or the replica that `step` removes
+    /// from `broker`. Each comes with a rating of how much the balance would improve.
     fn choices(&self, broker: usize, step: Step, hosts: &[usize]) -> Vec<(i64, Reverse<usize>)> {
         let Some(found) = self.partitions.get(step.partition()) else {
             return Vec::new();
@@ -228,7 +236,8 @@ impl Search<'_> {
         Some((self.gain(from, to, load)?, Reverse(to)))
     }
 
-    /// Returns the choice with the highest gain. In a tie, the broker with the lowest ID wins.
+    /// Returns the broker that should take over in this step, and how much the balance improves. In
+    /// a tie, the broker with the lowest ID wins.
     pub(super) fn best_choice(
         &self,
         broker: usize,
@@ -246,7 +255,7 @@ impl Search<'_> {
         let mut replicas = found.replicas.clone();
         match step {
             Step::Lead(_) => {
-                // The others keep their order.
+                // The new leader moves to the front, and the other replicas keep their order.
                 if let Some(position) = found.position(to)
                     && let Some(first) = replicas.get_mut(..=position)
                 {
@@ -265,8 +274,9 @@ impl Search<'_> {
         self.set_replicas(step.partition(), replicas);
     }
 
-    /// Takes two steps at once for each broker that no single step helps: the second one makes room
-    /// for the first.
+    /// Tries pairs of steps for the overloaded brokers that no single step helps. The first step
+    /// moves load to another broker, and the second one takes other load off that broker. Returns
+    /// whether anything has changed.
     fn exchange(&mut self, scope: Scope) -> bool {
         if self.tries_left == 0 {
             return false;
@@ -322,8 +332,8 @@ impl Search<'_> {
         changed
     }
 
-    /// Returns how much more Kafka has to move after a step, relative to the mean disk usage of a
-    /// broker.
+    /// Returns how much more data Kafka must replicate if the step is taken, relative to the mean
+    /// disk usage of a broker.
     fn added_transfer(&self, broker: usize, step: Step, to: usize) -> i64 {
         let Step::Move(partition) = step else {
             return 0;
@@ -343,8 +353,8 @@ impl Search<'_> {
         transfer
     }
 
-    /// Returns whether a broker can replace the one at this position. The partition keeps at least
-    /// as many racks.
+    /// Returns whether `host` can take over the partition's replica at `position`. It cannot if the
+    /// partition would then span fewer racks.
     pub(super) fn may_take_over(&self, partition: usize, position: usize, host: usize) -> bool {
         let Some(found) = self.partitions.get(partition) else {
             return false;
@@ -384,8 +394,9 @@ impl Search<'_> {
             && (fits || partition.original.contains(&broker))
     }
 
-    /// Returns the brokers of each rack that can take most: those with the least load, and those
-    /// with the least load for the goals that a broker misses.
+    /// Returns the candidates for a moved replica. From each rack, these are the brokers with the
+    /// least load overall, and those with the least load of the `missed` kinds, of which the source
+    /// broker has too much.
     fn hosts(&self, missed: &[Goal]) -> Vec<usize> {
         let mut hosts = self.least_loaded(|load| self.penalty(load));
         hosts.extend(self.least_loaded(|load| missed.iter().map(|goal| load.of(*goal)).sum()));

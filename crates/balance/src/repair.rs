@@ -1,4 +1,5 @@
-//! Moves replicas that break a rule.
+//! Moves replicas that share a rack although another rack is unused, or that are on a disk that is
+//! too full.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,8 +26,8 @@ impl Search<'_> {
         }
     }
 
-    /// Returns a broker whose replica shares its rack with another one, and the best broker in a
-    /// rack without a replica.
+    /// Returns a move that spreads the partition over one more rack: a broker whose replica shares
+    /// its rack with another replica, and the best target in a rack that has none.
     fn shared_rack(
         &self,
         partition: usize,

@@ -8,14 +8,15 @@ use super::search::{Load, Search};
 use super::{Balance, Goal, GoalProgress, OversizedPartition, ReplicaMove};
 use tanist_model::basics::ids::BrokerId;
 
-/// A new list of replicas, with what it adds to each broker.
+/// A partition's new list of replicas, and the load that each broker gains or loses through it.
 struct NewReplicas {
     result: ReplicaMove,
     effect: Vec<(usize, Load)>,
 }
 
 impl Search<'_> {
-    /// Returns no moves if they would hardly improve the cluster and repair nothing.
+    /// Returns the result of the search. Drops all moves if they would hardly improve the balance
+    /// and repair no broken rule.
     pub(super) fn into_improvement(self) -> Balance {
         let mut balance = self.into_balance();
         let is_better = balance
@@ -71,7 +72,8 @@ impl Search<'_> {
         }
     }
 
-    /// Gives partitions their old replicas back if no broker gets above the limit by that.
+    /// Takes back each move that turns out to be needless, because the brokers that it relieves
+    /// stay within the target load without it.
     pub(super) fn undo_needless(&mut self) {
         let mut changes: Vec<(usize, NewReplicas)> = (0..self.partitions.len())
             .filter(|partition| !self.repaired.contains_key(partition))
@@ -101,7 +103,9 @@ impl Search<'_> {
         })
     }
 
-    /// Returns the repairs, and then the moves with the highest gain per moved byte.
+    /// Returns all moves in the order in which they should run: first the repairs of broken rules,
+    /// then the others by their gain per moved byte. To rate them, it resets the brokers' loads and
+    /// applies the moves one by one.
     fn replay_moves_by_gain(&mut self) -> Vec<ReplicaMove> {
         let changes: Vec<NewReplicas> = (0..self.partitions.len())
             .filter_map(|partition| self.change(partition))
@@ -121,8 +125,8 @@ impl Search<'_> {
                 continue;
             };
 
-            // The moves before this one changed the loads. If another move is better now, this one
-            // waits.
+            // The moves that were chosen so far have changed the loads, so rate this move again. If
+            // another move is better now, put this one back into the queue.
             let now = (self.priority(change), Reverse(position));
             if waiting.peek().is_some_and(|next| now < *next) {
                 waiting.push(now);
@@ -206,8 +210,8 @@ impl Search<'_> {
     }
 }
 
-/// Rounds a number to its first four binary digits. Otherwise, moves would change places all the
-/// time.
+/// Rounds the gain of a move to its first four binary digits. Otherwise, each small change of the
+/// loads would reorder the moves that wait in the queue.
 fn rough(value: i64) -> i64 {
     let digits = value.unsigned_abs().checked_ilog2().unwrap_or(0);
     let cut = digits.saturating_sub(3);

@@ -13,22 +13,25 @@ pub(super) const MEAN: i64 = 1 << 18;
 /// How much load a broker may have: 10 % more than the mean.
 const LIMIT: i64 = MEAN * 110 / 100;
 
-/// If the mean of a broker is lower than this, differences look large, but are not worth a move.
+/// If the brokers' mean traffic is lower than this, differences between them look large in percent,
+/// but are not worth moving a partition.
 pub const NEGLIGIBLE_BYTES_PER_SEC: u64 = 1 << 20;
 const NEGLIGIBLE_DISK_BYTES: i128 = 1 << 30;
 
-/// The penalty does not distinguish higher loads, so that it cannot overflow.
+/// The penalty treats all higher loads like this one, so that its calculation cannot overflow.
 const LOAD_MAX: i64 = 4096 * MEAN;
 const ABOVE_LIMIT_MAX: i64 = 64 * MEAN;
 
-/// A load above the limit counts this much more than one below it.
+/// In a broker's penalty, the load above the target weighs this many times as much as other load.
 const WEIGHT_ABOVE_LIMIT: i64 = 100;
 
-/// Small clusters need pairs of steps because their partitions are large relative to a broker. In
-/// large clusters, the search must end in time.
+/// How many pairs of steps the search tries at most. Small clusters need such pairs, because one
+/// partition is a large share of a broker's load. In large clusters, trying all pairs would take
+/// too long.
 const TRIES_MAX: u32 = 300_000;
 
-/// What a broker, replica or leader carries, relative to [`MEAN`].
+/// The load of a broker, a replica or a leader. Each field is scaled so that a broker's mean is
+/// [`MEAN`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Load {
     bytes_in: i64,
@@ -45,8 +48,8 @@ pub(super) struct Broker {
     /// Whether it may lead more partitions.
     pub(super) may_lead: bool,
     pub(super) load: Load,
-    /// How many bytes the broker may still receive. What leaves the broker does not count, because
-    /// moves may run at the same time.
+    /// How many bytes the broker may still receive. Replicas that leave the broker add no space
+    /// here, because moves may run at the same time.
     pub(super) free_bytes: u64,
     /// How many bytes must leave before the disk is within its limit.
     pub(super) excess_bytes: u64,
@@ -55,18 +58,19 @@ pub(super) struct Broker {
 #[derive(Debug, Clone)]
 pub(super) struct Partition<'a> {
     pub(super) source: &'a PlacedPartition,
-    /// Positions in the list of brokers. The first one is the preferred leader.
+    /// The brokers that have a replica, as positions in `Search::brokers`. The first one is the
+    /// preferred leader.
     pub(super) replicas: Vec<usize>,
     pub(super) original: Vec<usize>,
-    /// What each replica adds to its broker.
+    /// The load that each replica puts on its broker.
     replica: Load,
-    /// What the leader adds on top, without followers.
+    /// The additional load on the leader's broker, without the traffic to the followers.
     leader: Load,
-    /// What the leader adds for each follower.
+    /// The additional load on the leader's broker for each follower that fetches from it.
     follower: Load,
 }
 
-/// Whether loads count that any broker can carry easily.
+/// Whether the search also balances loads that are so small that any broker carries them easily.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SmallLoads {
     Count,
@@ -77,7 +81,7 @@ pub(super) enum SmallLoads {
 pub(super) struct Search<'a> {
     pub(super) brokers: Vec<Broker>,
     pub(super) partitions: Vec<Partition<'a>>,
-    /// Partitions that broke a rule, with the rule.
+    /// The partitions that the search has moved because they broke a rule, each with that rule.
     pub(super) repaired: BTreeMap<usize, BrokenRule>,
     /// How many more bytes the moves may transfer.
     pub(super) budget_bytes: u64,
@@ -92,7 +96,8 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// `new` contains partitions that do not exist yet.
+    /// Sets up the search with the cluster's present placement. `new` contains partitions that do
+    /// not exist yet.
     pub(super) fn new(
         cluster: &'a BalanceInput,
         new: &'a [PlacedPartition],
@@ -143,7 +148,8 @@ impl<'a> Search<'a> {
             repaired: BTreeMap::new(),
             budget_bytes: limits.bytes_to_move_max,
             tries_left: TRIES_MAX,
-            // Aim a little lower, so that small changes of the load do not cause the next plan.
+            // Aim a little below the limit, so that a small change of the load does not make
+            // another plan necessary.
             target: LIMIT - MEAN / 100,
             ceiling: Load {
                 bytes_in: ceiling(&brokers, Goal::BytesIn),
@@ -197,8 +203,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns how much better the cluster becomes if this load moves to another broker. `None` if
-    /// the other broker would become fuller than the fullest one was.
+    /// Returns how much the balance improves if this load moves from one broker to another. `None`
+    /// if the receiving broker would exceed both the limit and the highest load that any broker had
+    /// before the search.
     pub(super) fn gain(&self, from: usize, to: usize, load: Load) -> Option<i64> {
         let from = self.brokers.get(from)?.load;
         let to = self.brokers.get(to)?.load;
@@ -213,7 +220,8 @@ impl<'a> Search<'a> {
         Some(self.penalty(from) + self.penalty(to) - self.penalty(from - load) - self.penalty(then))
     }
 
-    /// Rates the load of a broker. The sum of all brokers falls with each move, so the search ends.
+    /// Rates the load of a broker: lower is better. Each balancing move lowers the sum of all
+    /// brokers' penalties, so the search ends.
     pub(super) fn penalty(&self, load: Load) -> i64 {
         let mut penalty = 0;
         for goal in Goal::ALL {
@@ -255,9 +263,11 @@ impl<'a> Search<'a> {
         in_rack.count() > 1
     }
 
-    /// Returns whether a broker had enough load before the search to make a difference.
+    /// Returns whether this kind of load is large enough to be worth reporting, on any broker
+    /// before the search.
     pub(super) fn matters(&self, goal: Goal) -> bool {
-        // Rounding can make the mean a little lower.
+        // A broker with the mean load can be a little below `MEAN` because of rounding, so accept
+        // 90 %.
         self.start.iter().any(|load| load.of(goal) >= MEAN * 9 / 10)
     }
 
@@ -280,7 +290,8 @@ impl<'a> Search<'a> {
         u64::try_from((fullest * brokers * 100 + total / 2).checked_div(total)?).ok()
     }
 
-    /// Returns the share of a broker's mean load that a partition's leader has.
+    /// Returns the load of the partition's leader in percent of a broker's mean load, if that
+    /// leader alone exceeds the target load of a broker.
     pub(super) fn leader_percent(&self, partition: &Partition<'_>, goal: Goal) -> Option<u64> {
         let load = partition.shares().next()?.1.of(goal);
         if load <= self.target {
@@ -291,7 +302,7 @@ impl<'a> Search<'a> {
 }
 
 impl Partition<'_> {
-    /// Returns what the partition adds to each of its brokers.
+    /// Returns the load that the partition puts on each of its brokers.
     pub(super) fn shares(&self) -> impl Iterator<Item = (usize, Load)> + '_ {
         self.replicas
             .iter()
@@ -299,7 +310,7 @@ impl Partition<'_> {
             .map(|(position, broker)| (*broker, self.share(position)))
     }
 
-    /// Returns what a broker gets in addition if it leads the partition.
+    /// Returns the additional load that a broker gets if it leads the partition.
     pub(super) fn leadership(&self) -> Load {
         let followers = i64::try_from(self.replicas.len())
             .unwrap_or(i64::MAX)
@@ -315,7 +326,8 @@ impl Partition<'_> {
         self.replicas.iter().position(|replica| *replica == broker)
     }
 
-    /// Returns what moves with the replica at this position.
+    /// Returns the load of the replica at this position. For the first replica, it includes the
+    /// load of leading.
     pub(super) fn share(&self, position: usize) -> Load {
         if position == 0 {
             self.replica + self.leadership()
@@ -366,7 +378,8 @@ impl Sub for Load {
     }
 }
 
-/// Numbers the brokers by ID. Replica lists may name brokers that are not registered.
+/// Gives each broker a position, in the order of the IDs. Includes brokers that are not registered
+/// but appear in a replica list.
 fn positions(cluster: &BalanceInput) -> BTreeMap<BrokerId, usize> {
     let named = cluster
         .partitions
@@ -420,7 +433,8 @@ fn ceiling(brokers: &[Broker], goal: Goal) -> i64 {
         .fold(LIMIT, i64::max)
 }
 
-/// What one byte or one leader is, relative to the load of an average broker.
+/// The cluster's total loads and its numbers of brokers. They convert bytes and leaders into shares
+/// of a broker's mean load.
 struct Scales {
     brokers: i128,
     leading_brokers: i128,

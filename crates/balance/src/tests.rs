@@ -359,7 +359,8 @@ fn check_moves(
             assert!(broker.usable, "{one:?}");
             moved_bytes += partition.bytes;
 
-            // Replicas that leave the broker may still be there.
+            // Do not subtract the replicas that leave the broker, because they may still be on its
+            // disk.
             let used = disk.entry(*added).or_default();
             *used += partition.bytes;
             let limit = broker

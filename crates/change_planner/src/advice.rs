@@ -1,8 +1,8 @@
 //! Finds the changes that help a cluster most.
 //!
-//! What can lose records or stop writes comes first: dead brokers, dangerous settings and topics
-//! with too few replicas. Then follow uneven leaders, uneven replicas, and partitions that only the
-//! producers can relieve.
+//! Problems that can lose records or stop writes come first: dead brokers, dangerous settings and
+//! topics with too few replicas. Then follow uneven leaders, uneven replicas, and hot partitions,
+//! which only their producers can relieve.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,11 +30,12 @@ use tanist_observe::readings::Readings;
 const TOPICS_MAX: usize = 2;
 const HOT_PARTITIONS_MAX: usize = 5;
 
-/// With fewer replicas, `min.insync.replicas` would have to be 1, and a single failure could lose
-/// records.
+/// Tanist advises to lower `min.insync.replicas` only for topics with at least this many replicas.
+/// With fewer, the value would have to be 1, and a single failure could lose records.
 const REPLICAS_FOR_LOWER_MIN_ISR: u16 = 3;
 
-/// Returns the few changes that help most. `past` is the same as for [`plan_change`].
+/// Returns the few changes that help the cluster most. `past` has the changes that were carried
+/// out, as for [`plan_change`].
 pub fn advise(
     readings: &Readings,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
@@ -99,9 +100,9 @@ struct Advisor<'a> {
 struct WeakTopic<'a> {
     id: TopicId,
     topic: &'a Topic,
-    /// How many partitions are weak.
+    /// How many of the topic's partitions have too few replicas, or none to spare.
     partitions: u32,
-    /// Of the weakest partition.
+    /// The number of replicas of the partition that has the fewest.
     replicas: u16,
 }
 
@@ -230,8 +231,8 @@ impl<'a> Advisor<'a> {
     fn hot_partitions(&self, found: &Balance) -> Option<Advice> {
         let mut worst: BTreeMap<PartitionId, (u64, Goal)> = BTreeMap::new();
         for large in &found.oversized {
-            // If there are fewer partitions than brokers, each has more than a fair share of the
-            // leaders.
+            // Ignore the number of leaders. If there are fewer partitions than brokers, one leader
+            // already exceeds a broker's fair share, but its partition is not hot.
             if large.goal == Goal::Leaders {
                 continue;
             }
@@ -299,7 +300,8 @@ impl<'a> Advisor<'a> {
         weak
     }
 
-    /// Advises more replicas. If there are enough, fewer of them should have to be in sync.
+    /// Advises more replicas for a topic that has too few to survive a failure. If it has enough
+    /// replicas, advises a lower `min.insync.replicas` instead.
     fn strengthen(&self, weak: &WeakTopic<'_>) -> Option<Advice> {
         let topic: TopicName = weak.topic.name.parse().ok()?;
         let internal = weak.topic.internal;
@@ -332,7 +334,7 @@ impl<'a> Advisor<'a> {
         advice(problem, request, plan)
     }
 
-    /// Returns the topics for which Kafka may elect a leader that lacks records, with their
+    /// Returns the topics that allow unclean leader elections, each with its number of replicated
     /// partitions.
     fn unclean_topics(&self) -> Vec<(&'a Topic, u32)> {
         let metadata = self.cluster.metadata;
@@ -348,7 +350,7 @@ impl<'a> Advisor<'a> {
                 continue;
             };
 
-            // A partition with one replica has no other one that could lead.
+            // A partition with a single replica cannot have an unclean election.
             let replicated = self
                 .cluster
                 .partitions_of(*id)
@@ -365,12 +367,12 @@ impl<'a> Advisor<'a> {
         unclean
     }
 
-    /// Returns the topics of which one replica alone confirms writes although there are enough
-    /// others, with their replicas.
+    /// Returns the topics with `min.insync.replicas=1` that have enough replicas for a value of 2.
+    /// Each comes with the lowest replica count of its partitions.
     fn unconfirmed_topics(&self) -> Vec<(&'a Topic, u32)> {
         let mut fewest: BTreeMap<TopicId, (&'a Topic, usize)> = BTreeMap::new();
         for (id, partition, topic) in self.cluster.metadata.partitions_with_topics() {
-            // Without the setting's value, there is nothing to advise.
+            // Skip internal topics, and topics whose `min.insync.replicas` is unknown or above 1.
             let Some(topic) = topic.filter(|topic| !topic.internal && topic.min_isr == Some(1))
             else {
                 continue;
@@ -392,7 +394,7 @@ impl<'a> Advisor<'a> {
         found
     }
 
-    /// Advises that two replicas confirm each write.
+    /// Advises to raise the topic's `min.insync.replicas` to 2.
     fn confirm(&self, topic: &Topic, replicas: u32) -> Option<Advice> {
         let problem = Problem::OneConfirmation {
             topic: topic.name.parse().ok()?,
@@ -427,7 +429,8 @@ impl<'a> Advisor<'a> {
     }
 }
 
-/// Returns `None` if nothing would change.
+/// Pairs a problem with the planned change that solves it, or with the reason why that change is
+/// refused. Returns `None` if the change would do nothing.
 fn advice(
     problem: Problem,
     request: ChangeRequest,
@@ -445,8 +448,9 @@ fn advice(
     Some(Advice { problem, remedy })
 }
 
-/// Returns the load that improves most, if the fullest broker gets at least 10 % less of it.
-/// `otherwise` returns the fullest broker's share without the change.
+/// Reports the kind of load that a change improves most, if the change takes more than 10 % of it
+/// off the fullest broker. `otherwise` returns the fullest broker's load without the change, in
+/// percent of the mean.
 fn uneven_load(
     goals: &[GoalProgress],
     otherwise: impl Fn(&GoalProgress) -> u64,
@@ -466,7 +470,8 @@ fn uneven_load(
     })
 }
 
-/// Returns the fullest broker's share for this goal after the moves that lead to `reached`.
+/// Returns the fullest broker's load for this goal, in percent of the mean, after other moves whose
+/// results are in `reached`.
 fn percent_reached(goal: &GoalProgress, reached: &[GoalProgress]) -> u64 {
     reached
         .iter()

@@ -33,13 +33,14 @@ fn has_usable_disk(known: &BrokerLogDirs) -> bool {
     !known.all_cordoned() && (dirs.is_empty() || dirs.iter().any(|dir| !dir.offline))
 }
 
-/// Returns the size of a disk that can take this many bytes. Only a share of it may be used.
+/// Returns the size of a disk on which this many bytes just stay within `DISK_PERCENT_MAX`.
 fn disk_bytes_for(replica_bytes: u64) -> u64 {
     replica_bytes / u64::from(DISK_PERCENT_MAX) * 100 + 100
 }
 
 impl<'a> Cluster<'a> {
-    /// `past` are the changes that were carried out.
+    /// Builds the planner's view of the cluster. `past` has the changes that were carried out,
+    /// which tell which brokers are drained.
     pub(super) fn new(
         readings: &'a Readings,
         past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
@@ -63,7 +64,8 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    /// Gives no new replicas to brokers in maintenance, and no leadership to demoted ones.
+    /// Adds the brokers that plans must spare. Brokers in maintenance get no new replicas, and
+    /// demoted brokers get no leadership.
     pub(super) fn during(mut self, work: &PlannedWork) -> Self {
         self.excluded.maintenance.clone_from(&work.maintenance);
         self.work.clone_from(work);
@@ -107,8 +109,8 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    /// Returns whether Kafka is moving the partition, or cannot because there is no leader to fetch
-    /// from.
+    /// Returns whether the partition cannot be moved now: Kafka is already reassigning it, or it
+    /// has no leader from which new replicas could fetch.
     pub(super) fn is_busy(&self, id: &PartitionId, partition: &Partition) -> bool {
         partition.leader.is_none() || partition.reassigning || self.moving.contains(id)
     }
@@ -238,11 +240,11 @@ impl<'a> Cluster<'a> {
         bytes / u64::try_from(replicas).unwrap_or(u64::MAX).max(1)
     }
 
-    /// Returns how large the disks would be for the same free space if they contained only
-    /// replicas.
+    /// Returns the broker's disk size for the optimiser, which knows only replicas. The real size
+    /// is reduced by the space that other files take.
     ///
-    /// Kafka fills several disks unevenly. So only the replicas count that fit until the first disk
-    /// is full, if all have the mean size.
+    /// Kafka fills several disks of one broker unevenly. So such a broker has room only for the
+    /// replicas that fit until its first disk is full, assuming that all have the mean size.
     fn kafka_disk_bytes(&self, broker: BrokerId, mean_replica_bytes: u64) -> Option<u64> {
         let known = self.readings.log_dirs.get(&broker)?;
         let disks = known.disks()?;

@@ -17,8 +17,9 @@ use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::kafka::metadata::has_same_brokers;
 
 impl Planner<'_> {
-    /// Gives each partition of the brokers to the in-sync replica that leads the fewest partitions,
-    /// among those that have the records.
+    /// Plans to move the leadership away from these brokers. Each partition goes to another in-sync
+    /// replica. Replicas that do not lag are preferred, and among them the one whose broker leads
+    /// the fewest partitions.
     pub(super) fn demote(&self, brokers: &BTreeSet<BrokerId>) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
         let metadata = self.cluster.metadata;
@@ -128,7 +129,8 @@ impl Planner<'_> {
                 continue;
             };
 
-            // Somebody else may have moved the partition to other brokers.
+            // Restore only partitions that have a replica on a promoted broker, and that nobody has
+            // moved to other brokers since the demotion.
             let is_theirs = has_same_brokers(&partition.replicas, order)
                 && order.iter().any(|broker| brokers.contains(broker));
             if !is_theirs || still_demoted.contains(first) || work.maintenance.contains(first) {
@@ -167,8 +169,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns a plan even if no leader moves, because the plan also decides whether the brokers
-    /// get leadership later.
+    /// Returns the plan that reorders these replicas. There is a plan even if no leader moves,
+    /// because a demotion or promotion also decides whether the brokers may get leadership later.
     fn move_leaders(&self, changes: &[ReplicaChange]) -> Result<ChangePlan, ChangeRefusal> {
         check_size(changes)?;
         let steps = self.leader_steps(changes).collect();

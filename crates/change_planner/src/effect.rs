@@ -14,14 +14,15 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::Readings;
 
-/// By how much the share of the busiest broker must grow until that is worse: half of what a broker
-/// has on average. The traffic of single partitions changes all the time.
+/// A change has made things worse if the busiest broker's traffic grows by this many percent of the
+/// brokers' mean. The threshold is high, because the traffic of single partitions changes all the
+/// time.
 const BUSIER_BY_PERCENT: u32 = 50;
 
-/// Measures what the change can make better or worse. Returns `None` if Tanist does not know the
-/// cluster.
+/// Measures the properties of the cluster that a change can make better or worse, such as the
+/// balance of the leaders. Returns `None` if Tanist has no metadata.
 ///
-/// `past` is the same as for [`plan_change`](super::plan_change).
+/// `past` has the changes that were carried out, as for [`plan_change`](super::plan_change).
 pub fn measure(
     plan: &ChangePlan,
     readings: &Readings,
@@ -147,8 +148,8 @@ fn gets_leadership(plan: &ChangePlan, broker: BrokerId) -> bool {
         .any(|change| change.to.first() == Some(&broker) && change.from.first() != Some(&broker))
 }
 
-/// Returns whether Tanist may undo the change without being asked: it has chosen the new leaders
-/// itself, and nothing is moved.
+/// Returns whether Tanist may undo the change without being asked. That holds only for a rebalance
+/// that moves no data, because there Tanist has chosen the new leaders itself.
 pub fn may_undo_itself(plan: &ChangePlan) -> bool {
     matches!(plan.request, ChangeRequest::Balance { .. })
         && plan

@@ -61,37 +61,41 @@ const DISK_PERCENT_MAX: u8 = 85;
 /// replicated state, which must fit into a Raft snapshot of 16 MiB.
 const MOVED_PARTITIONS_MAX: usize = 20_000;
 
-/// This much may still be moved to a disk that is too full, if it has ten times as much free
-/// space.
+/// A reassignment may add this many bytes even to a disk that counts as too full, if the disk has
+/// ten times as many bytes free.
 const SMALL_MOVE_BYTES: u64 = 100_000_000;
 
-/// What plans must spare: brokers that are out of service for a while, and applications.
+/// The circumstances that plans must respect: brokers that are out of service or unwell, and the
+/// consumer groups that a change could disturb.
 #[derive(Debug, Clone, Default)]
 pub struct PlannedWork {
-    /// They get no replicas unless the request names them.
+    /// Brokers in maintenance. They get no replicas unless the request names them.
     pub maintenance: BTreeSet<BrokerId>,
-    /// They get no leadership unless the request names them.
+    /// Demoted brokers. They get no leadership unless the request names them.
     pub demoted: BTreeSet<BrokerId>,
-    /// They get none either, because they have failed (`BrokerStatus::may_lead`).
+    /// Brokers that are recovering from a failure. They get no leadership
+    /// (`BrokerStatus::may_lead`).
     pub recovering: BTreeSet<BrokerId>,
-    /// They respond slowly, so a demotion chooses them last.
+    /// Brokers that respond slowly. A demotion avoids them as new leaders.
     pub slow: BTreeSet<BrokerId>,
-    /// They are down and may never return. Tanist advises to drain them.
+    /// Brokers that are down and may never return. Tanist advises to drain them.
     pub dead: BTreeSet<BrokerId>,
-    /// They respond, although Kafka has fenced them. No recovery discards their replicas.
+    /// Brokers that respond, although Kafka has fenced them. Tanist does not recover a partition
+    /// that has a replica on one of them, because that replica may be the best.
     pub fenced_but_running: BTreeSet<BrokerId>,
-    /// What a promotion restores.
+    /// The replica orders from before brokers were demoted. A promotion restores them.
     pub orders_before_demotion: ReplicaOrders,
     /// For each broker, the partitions that have lost their replica on it during an open incident.
     pub lost_replicas: BTreeMap<BrokerId, PartitionSet>,
-    /// Only the leader knows the groups, and only those that it may describe.
+    /// The topics of each consumer group. Only the trio leader knows groups, and only those that it
+    /// has the permission to describe.
     pub topics_by_group: Arc<TopicsByGroup>,
 }
 
 /// Plans a request, or returns why that is not possible.
 ///
-/// `past` are the changes that were carried out. Only `Return` and `Undo` need them, and to know
-/// which brokers are drained.
+/// `past` has the changes that were carried out. `Return` and `Undo` requests reverse such a
+/// change. All other requests only learn from `past` which brokers are drained.
 pub fn plan_change(
     request: &ChangeRequest,
     readings: &Readings,
@@ -137,7 +141,7 @@ pub fn plan_change(
             name,
             value,
         } => planner.change_broker_setting(*broker, name, value.as_deref()),
-        // `plan_tanist_change` plans these.
+        // `plan_tanist_change` plans the changes of Tanist's own settings.
         ChangeRequest::TanistSetting { .. } => Err(ChangeRefusal::NothingToChange),
     }
 }
@@ -151,7 +155,7 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns a plan for steps that move nothing.
+    /// Returns a plan for steps that move no data. It needs no cost preview and no final cleanup.
     fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
         ChangePlan {
             request: self.request.clone(),
@@ -172,8 +176,9 @@ impl Planner<'_> {
         )
     }
 
-    /// Returns why no brokers were found for the replicas. `nearest` gets the topic with too many
-    /// replicas, and the highest possible replication factor.
+    /// Turns the optimiser's refusal to place replicas into a refusal for people. If there are too
+    /// few brokers, `nearest` can suggest another request. It gets the topic and the highest
+    /// possible replication factor.
     fn no_place(
         &self,
         why: PlacementRefusal,
@@ -223,7 +228,7 @@ impl Planner<'_> {
 
     fn topic_name(&self, id: TopicId) -> String {
         match self.request {
-            // Kafka does not know this topic yet.
+            // The topic is about to be created, so its name is not in the metadata yet.
             ChangeRequest::Create { topic, .. } => topic.text().to_owned(),
             _ => self
                 .cluster
@@ -245,7 +250,8 @@ fn setting_changes<'a>(
     })
 }
 
-/// Returns the new replicas and leaders of all partitions. A partition can be in two steps.
+/// Returns the replica changes of all steps that reassign partitions or move leaders. A partition
+/// can appear twice, once in each kind of step.
 pub fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
     plan.steps.iter().flat_map(|step| match step {
         ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
@@ -260,7 +266,7 @@ fn min_isr(topic: &Topic) -> u16 {
     topic.min_isr.unwrap_or(1).max(1)
 }
 
-/// Converts a number of replicas.
+/// Converts a number of replicas to the type of a replication factor.
 fn factor(replicas: usize) -> u16 {
     u16::try_from(replicas).unwrap_or(u16::MAX)
 }

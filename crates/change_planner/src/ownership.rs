@@ -7,7 +7,8 @@ use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{ChangeRequest, TopicOwner};
 use tanist_model::kafka::metadata::Topic;
 
-/// What a tool has to change.
+/// A property of a topic that must be changed in the tool that manages the topic, such as Strimzi
+/// or Terraform.
 pub(super) enum OwnedField<'a> {
     Partitions(u32),
     ReplicationFactor(u16),
@@ -35,7 +36,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Refuses if another tool would undo the change.
+    /// Refuses the change if Strimzi or Terraform manages the topic, because that tool would undo
+    /// it. The refusal contains a patch for the tool.
     pub(super) fn check_owner(
         &self,
         topic: &TopicName,

@@ -25,7 +25,7 @@ pub enum NextStep {
     Done,
 }
 
-/// How far Kafka is with a partition.
+/// How far Kafka is with the reassignment of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ReassignmentState {
     Open,
@@ -35,9 +35,9 @@ enum ReassignmentState {
 
 /// Returns what a running change does next. `steps_done` counts the steps that Kafka has accepted.
 ///
-/// The metadata must be newer than Kafka's last response. Otherwise a step is sent again, which
-/// changes nothing. If somebody has cancelled a reassignment, it begins again. Partitions that
-/// somebody else has moved stay where they are.
+/// The metadata must be newer than Kafka's response to the last step. Otherwise that step is sent
+/// again, which does no harm. If somebody has cancelled a reassignment of the plan, it is sent
+/// again too. Partitions that somebody else has moved stay where they are.
 pub fn next_step(
     plan: &ChangePlan,
     steps_done: usize,
@@ -79,8 +79,9 @@ pub fn next_step(
                 let partitions = metadata.partitions_of(*topic).count();
                 let is_unchanged = u32::try_from(partitions) == Ok(*existing);
 
-                // Brokers show the partitions a moment after Kafka's response. If the change ended
-                // earlier, the next one for this topic would leave them out.
+                // Wait until the brokers show the new partitions, a moment after Kafka's response.
+                // If this change ended before that, the next change of the topic would be planned
+                // without them.
                 if is_accepted && is_unchanged {
                     return NextStep::Reassigning {
                         partitions_left: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
@@ -93,7 +94,8 @@ pub fn next_step(
                 let mut open = partitions.clone();
                 open.retain(|recovery| recovery.progress(metadata) != RecoveryProgress::Done);
 
-                // The next elections wait until the right replicas are seen to have won these.
+                // Do not send the next elections until the metadata shows that the planned replicas
+                // have won the elections of this step.
                 if is_accepted && !open.is_empty() {
                     return NextStep::Reassigning {
                         partitions_left: u32::try_from(open.len()).unwrap_or(u32::MAX),
@@ -119,8 +121,8 @@ pub fn next_step(
                 (!exists).then(|| step.clone())
             }
             ChangeStep::ChangeSettings { settings } => {
-                // A deleted topic needs no throttle, and must not stop the reassignments of the
-                // others.
+                // Leave out the throttle settings of deleted topics. Setting them would fail, and
+                // stop the reassignments of the other topics.
                 let mut open = settings.clone();
                 open.retain(|setting| {
                     let topic = setting.owner.topic();
@@ -130,7 +132,7 @@ pub fn next_step(
                 (!open.is_empty()).then_some(ChangeStep::ChangeSettings { settings: open })
             }
             ChangeStep::CancelReassignments { .. } => Some(step.clone()),
-            // This never needs Kafka.
+            // A change of Tanist's own settings sends nothing to Kafka.
             ChangeStep::ChangeTanist { .. } => None,
         };
 
@@ -159,8 +161,9 @@ fn progress(
     // although all wanted ones are in sync, somebody else has assigned them.
     let is_catching_up =
         change.adds_replicas() && wanted.is_subset(&current) && !wanted.is_subset(&partition.isr);
-    // Kafka removes old replicas only after the reassignment. If the partition has lost its leader
-    // since, it may need a person, and must not keep all other changes waiting.
+    // Kafka removes the old replicas only at the end of a reassignment. If they are gone and the
+    // partition has lost its leader since, count the move as done. The partition may need a person,
+    // and must not keep all other changes waiting.
     let has_moved = !broker_set(&change.from).is_subset(&current);
     let has_caught_up = (has_moved && partition.leader.is_none())
         || change.added().all(|broker| partition.isr.contains(&broker));
@@ -179,7 +182,8 @@ fn broker_set(replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
     replicas.iter().copied().collect()
 }
 
-/// A failover may have changed the order of the replicas meanwhile.
+/// Returns the change with `from` set to the partition's present replicas, because a failover may
+/// have reordered them since the plan was made.
 fn from_current_replicas(change: &ReplicaChange, metadata: &ClusterMetadata) -> ReplicaChange {
     let current = metadata
         .partitions
@@ -200,7 +204,8 @@ fn has_leader(change: &ReplicaChange, request: &ChangeRequest, metadata: &Cluste
         return true;
     }
 
-    // In a demotion, another follower stands in for one that lags.
+    // In a demotion, another follower can get the leadership if the planned one lags. So accept any
+    // leader that is not being demoted.
     let mut wanted = change.to.clone();
     if let ChangeRequest::Demote { brokers, .. } = request
         && let Some(leader) = partition.leader.filter(|leader| !brokers.contains(leader))
@@ -210,8 +215,9 @@ fn has_leader(change: &ReplicaChange, request: &ChangeRequest, metadata: &Cluste
     partition.replicas == wanted && partition.leader == wanted.first().copied()
 }
 
-/// Somebody else may have moved the partition, or its new leader may have failed. A move of leaders
-/// does not wait for that.
+/// Returns whether a step that moves leaders skips this partition, instead of waiting for it. It
+/// does if the planned leader is out of sync, or if somebody has moved the partition to other
+/// brokers.
 fn is_skipped(change: &ReplicaChange, partition: &Partition) -> bool {
     let can_lead = change
         .to

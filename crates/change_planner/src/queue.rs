@@ -44,7 +44,7 @@ pub fn expected_replicas<'a>(
     expected
 }
 
-/// Returns what the brokers will report when these plans are carried out.
+/// Returns the readings as they will be once these plans have been carried out.
 pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Readings {
     let Some(known) = &mut readings.metadata else {
         return readings;
@@ -61,7 +61,8 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
         let Some(partition) = metadata.partitions.get_mut(&id) else {
             continue;
         };
-        // Nothing is replicated without a leader, and a recovery must see that there is none.
+        // Leave a partition without a leader as it is. Its reassignment cannot progress, and a plan
+        // for its recovery must see that it has no leader.
         if partition.leader.is_none() {
             continue;
         }
@@ -106,8 +107,8 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
     readings
 }
 
-/// Returns whether the partitions are still as they were when a change was planned, as far as its
-/// plan depends on that. The change must not have begun.
+/// Returns whether a change's plan is still valid, because the partitions have not changed in any
+/// way that matters since it was made. Call this only for a change that has not begun.
 pub fn basis_holds(
     plan: &ChangePlan,
     metadata: &ClusterMetadata,
@@ -123,8 +124,9 @@ pub fn basis_holds(
     ] = plan.steps.as_slice()
     {
         let partitions = metadata.partitions_of(*topic).count();
-        // Kafka may have carried out a request whose response was lost. A new plan for "six more"
-        // would add them twice.
+        // The topic already has the planned number of partitions: Kafka may have carried out a
+        // request whose response was lost. Keep the plan, because a new plan for "six more" would
+        // add them again.
         if plan.partition_total() == Some((*topic, partitions)) {
             return true;
         }
@@ -148,7 +150,8 @@ pub fn basis_holds(
                 .all(|broker| !drained.contains(broker));
     }
 
-    // A change that somebody has paused has moved some partitions already.
+    // Accept the new replicas as well as the old ones, because a change that somebody has paused
+    // may have moved some partitions already.
     let has_expected_replicas = plan.replica_changes().all(|change| {
         metadata
             .partitions
@@ -161,8 +164,9 @@ pub fn basis_holds(
     has_expected_replicas && missed_partitions(plan, metadata).is_empty()
 }
 
-/// Returns the partitions that a new replication factor would not reach, for example because the
-/// topic has got more partitions since the plan was made, or was deleted and created again.
+/// Returns the partitions that a plan for a new replication factor does not cover, although they
+/// need the change. For example, the topic has got more partitions since the plan was made, or was
+/// deleted and created again.
 pub fn missed_partitions(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<PartitionId> {
     let ChangeRequest::Replicas { topic, count, .. } = &plan.request else {
         return Vec::new();
@@ -187,7 +191,8 @@ pub fn missed_partitions(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<P
         .collect()
 }
 
-/// Returns why the cluster can no longer take the reassignments of a change that has waited.
+/// Checks the reassignments of a change again after it has waited. Returns a refusal if they would
+/// now fill a disk, or if Tanist has no metadata.
 pub fn reassignment_refusal(
     plan: &ChangePlan,
     readings: &Readings,

@@ -21,14 +21,16 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_observe::readings::Disks;
 
-/// A change can only be paused or stopped between batches without losing replicated data.
+/// The most partitions in one batch of reassignments. Batches are small, because stopping a change
+/// in the middle of a batch discards the data that the batch has replicated.
 const BATCH_PARTITIONS_MAX: usize = 50;
 const BATCH_BYTES_MAX: u64 = 10_000_000_000;
 
-/// Moving less than this disturbs no client.
+/// A change gets a throttle if it moves at least this many bytes. Moving less disturbs no client.
 const THROTTLED_FROM_BYTES: u64 = 100_000_000;
 
-/// Kafka refuses settings with more than 32,767 characters. The rest is enough for one more batch.
+/// A list of throttled replicas takes no more batches once it is longer than this. Kafka refuses
+/// settings with more than 32,767 characters, and the difference leaves room for the last batch.
 const SETTING_CHARS_MAX: usize = 20_000;
 
 /// At most this many topics get their throttle in one step. A failover waits until such a step has
@@ -41,8 +43,8 @@ pub(super) fn is_throttle(name: &str) -> bool {
 }
 
 impl Planner<'_> {
-    /// Plans new replicas. The changes are carried out in the given order, except that leaders move
-    /// first if nothing has to be replicated for them.
+    /// Plans the steps that give partitions new replica lists. Changes that only reorder replicas
+    /// come first. The reassignments follow in batches.
     pub(super) fn change_replicas(
         &self,
         changes: impl IntoIterator<Item = ReplicaChange>,
@@ -92,8 +94,8 @@ impl Planner<'_> {
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
 
-        // Without a throttle, this step is empty. It keeps a stopped change active until its
-        // reassignments are cancelled.
+        // The final step removes the throttle. Without a throttle, the plan still gets an empty
+        // final step, which keeps a stopped change active until its reassignments are cancelled.
         let finally = (!batches.is_empty()).then(|| match throttle {
             Some(_) => remove_throttle(&batches, &active),
             None => ChangeStep::ChangeSettings {
@@ -102,7 +104,8 @@ impl Planner<'_> {
         });
         steps.extend(reassignment_steps(batches, throttle, &active));
 
-        // If a broker with the old leader keeps its replica, Kafka leaves the leadership there.
+        // A reassignment leaves the leadership with the old leader if that broker keeps its
+        // replica. So elect the new preferred leaders afterwards.
         let late: Vec<ReplicaChange> = new_leaders
             .into_iter()
             .filter(|change| change.moves_replicas())
@@ -144,7 +147,8 @@ impl Planner<'_> {
             });
         }
 
-        // A drain may have spread replicas better than they were.
+        // A return or an undo may reduce the number of racks. It restores an earlier placement, and
+        // a drain may have spread the replicas over more racks than that.
         let restores = matches!(
             self.request,
             ChangeRequest::Return { .. } | ChangeRequest::Undo { .. }
@@ -160,7 +164,8 @@ impl Planner<'_> {
                 .partition_min_isr(change)
                 .unwrap_or(1)
                 .min(partition.isr.len());
-            // Kafka removes replicas only when all new ones are in sync.
+            // Count the new replicas as in sync, because Kafka removes the old ones only when all
+            // new ones are.
             let in_sync: Vec<BrokerId> = change
                 .to
                 .iter()
@@ -187,7 +192,8 @@ impl Planner<'_> {
             .filter_map(|change| Some((self.awaited_broker(change)?, change.partition)))
             .collect();
         if let Some((broker, _)) = waiting.first().copied() {
-            // The refusal below advises a drain, which must not come before a recovery.
+            // The refusal below advises to drain the broker. If one of its partitions has no
+            // leader, a recovery must come first, so report that instead.
             self.check_leaders_for_drain(broker)?;
 
             let partitions = self.named(
@@ -197,7 +203,8 @@ impl Planner<'_> {
                     .map(|(_, id)| id),
             );
 
-            // The drains of two dead replicas of a partition would each wait for the other broker.
+            // If this request already drains a dead broker, do not suggest draining the second one.
+            // If both have a replica of one partition, each drain would wait for the other broker.
             let drains_dead_broker = match &self.request {
                 ChangeRequest::Drain { broker: drained } => {
                     !self.cluster.metadata.is_active(*drained)
@@ -230,8 +237,9 @@ impl Planner<'_> {
         partition.min_isr(metadata.topics.get(&change.partition.topic))
     }
 
-    /// Returns a broker that is down, keeps its replica, and must return before Kafka can end the
-    /// move. Kafka 4.3 waits only if the partition gets fewer replicas (KAFKA-19975).
+    /// Returns a broker that would block this reassignment: it is down, keeps its replica, and must
+    /// catch up before Kafka completes the move. Kafka 4.3 waits for such a broker only if the
+    /// partition gets fewer replicas (KAFKA-19975).
     pub(super) fn awaited_broker(&self, change: &ReplicaChange) -> Option<BrokerId> {
         let partition = self.cluster.metadata.partitions.get(&change.partition)?;
         let must_wait = change.to.len() < change.from.len()
@@ -306,8 +314,8 @@ impl Planner<'_> {
         Some((count(before), count(after)))
     }
 
-    /// Returns the largest number of preferred leaders of a broker before and after, in percent of
-    /// the mean.
+    /// Returns the highest number of preferred leaders on one broker, in percent of the mean,
+    /// before and after these changes.
     fn leaders_percent(&self, new_leaders: &[ReplicaChange]) -> Option<(u32, u32)> {
         let metadata = self.cluster.metadata;
         let mut leaders: BTreeMap<BrokerId, usize> = BTreeMap::new();
@@ -345,8 +353,8 @@ impl Planner<'_> {
             .max(1)
     }
 
-    /// Splits the changes, so that each batch ends soon. Partitions without new replicas need no
-    /// time.
+    /// Splits the reassignments into batches that each end soon. Those that only remove replicas
+    /// move no data, so they come last, in batches of their own.
     fn batches(&self, changes: Vec<ReplicaChange>) -> Vec<Vec<ReplicaChange>> {
         let (additions, removals): (Vec<_>, Vec<_>) = changes
             .into_iter()
@@ -460,7 +468,9 @@ fn additions(batches: &[Vec<ReplicaChange>]) -> impl Iterator<Item = &ReplicaCha
         .filter(|change| change.adds_replicas())
 }
 
-/// Only running brokers replicate anything, and others may not accept settings.
+/// Returns the settings that set the throttle rate on the brokers of these reassignments, or remove
+/// it if `rate` is `None`. Brokers that are not active are left out: they replicate nothing, and
+/// may not accept settings.
 fn broker_rates(
     batches: &[Vec<ReplicaChange>],
     active: &BTreeSet<BrokerId>,
@@ -485,8 +495,9 @@ fn broker_rates(
     settings
 }
 
-/// Adds the replicas that a batch moves: those that may send, and those that receive (KIP-73).
-/// Returns `true` if the settings have no space for another batch.
+/// Adds the replicas of a batch to each topic's two lists of throttled replicas: those that may
+/// send data, and those that receive it (KIP-73). Returns `true` if the lists have no room for
+/// another batch.
 fn name_throttled(throttled: &mut BTreeMap<TopicId, [String; 2]>, batch: &[ReplicaChange]) -> bool {
     let mut is_full = false;
     for change in batch.iter().filter(|change| change.adds_replicas()) {
@@ -518,14 +529,16 @@ fn topic_setting(topic: TopicId, name: &str, to: Option<String>) -> SettingChang
     }
 }
 
-/// Follows the disks and the traffic of the brokers from batch to batch.
+/// Calculates what reassignments cost. It tracks the disk usage and the traffic of each broker from
+/// batch to batch.
 pub(super) struct Costs<'a> {
     cluster: &'a Cluster<'a>,
     /// The disks of the brokers that get or lose replicas, after the batches so far.
     disks: BTreeMap<BrokerId, Disks>,
     sent: BTreeMap<BrokerId, u64>,
     received: BTreeMap<BrokerId, u64>,
-    /// How many bytes the busiest broker of each batch sends or receives.
+    /// The bytes that the busiest broker of a batch sends or receives, summed over all batches.
+    /// They determine how long the change takes.
     critical_path_bytes: u64,
     are_sizes_known: bool,
 }
@@ -542,7 +555,8 @@ impl<'a> Costs<'a> {
         }
     }
 
-    /// Refuses if a disk would become too full.
+    /// Returns the cost of these batches at a throttle of `rate` bytes per second. Refuses if a
+    /// disk would become too full.
     pub(super) fn of<'b>(
         mut self,
         batches: impl Iterator<Item = &'b [ReplicaChange]>,
@@ -634,7 +648,8 @@ impl<'a> Costs<'a> {
             self.check_disks(broker)?;
         }
 
-        // Kafka deletes the old replicas when the new ones are in sync.
+        // Subtract the old replicas only after the check, because Kafka deletes them only when the
+        // new ones are in sync.
         for change in batch {
             for broker in change.removed() {
                 let Some(known) = self.cluster.readings.log_dirs.get(&broker) else {
@@ -661,8 +676,8 @@ impl<'a> Costs<'a> {
         }
     }
 
-    /// Refuses if a disk gets too full. Small reassignments are possible as long as it has enough
-    /// space.
+    /// Refuses if the reassignments fill a disk of the broker above the limit. A small addition is
+    /// still allowed if that disk has plenty of free bytes.
     fn check_disks(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
         let Some(before) = self.cluster.disks(broker) else {
             return Ok(());
@@ -685,7 +700,8 @@ impl<'a> Costs<'a> {
         Ok(())
     }
 
-    /// Compares all brokers, as [`measure`](super::measure) does afterwards.
+    /// Returns the forecast for the broker whose disks will be fullest. It includes brokers that
+    /// the change does not touch, as [`measure`](super::measure) does after the change.
     fn fullest_disk(&self) -> Option<DiskForecast> {
         self.cluster
             .metadata

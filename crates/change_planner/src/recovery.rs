@@ -17,10 +17,11 @@ use tanist_model::failover::observation::ReplicaResponse;
 use tanist_model::kafka::metadata::{BrokerState, NamedPartitions, Partition};
 use tanist_observe::readings::Readings;
 
-/// A step makes eight requests in a row, which must all fit into the time limit of its intent.
+/// The most partitions that one step recovers. A step makes eight requests in a row, and all of
+/// them must fit into the time limit for running that step.
 const PARTITIONS_PER_STEP: usize = 100;
 
-/// A plan for this many partitions has about a megabyte.
+/// The most partitions that one plan recovers. Such a plan has about a megabyte.
 const RECOVERED_PARTITIONS_MAX: usize = 2_000;
 
 /// What is known about one replica.
@@ -166,14 +167,16 @@ impl Planner<'_> {
         Ok(recovery)
     }
 
-    /// Fails for a running broker whose replica cannot be ranked, because it may be the best one.
+    /// Returns what is known about the partition's replica on this broker. Fails if the broker runs
+    /// but its replica cannot be ranked, because that replica may be the best one.
     fn replica(
         &self,
         id: &PartitionId,
         partition: &Partition,
         broker: BrokerId,
     ) -> Result<Replica<'_>, RecoveryObstacle> {
-        // Without the controllers, it does not know the present epoch, and may still take records.
+        // A broker that is fenced but runs is cut off from the controllers. It does not know the
+        // present leader epoch, and may still accept records.
         if self.cluster.work.fenced_but_running.contains(&broker) {
             return Err(RecoveryObstacle::FencedButRunning(broker));
         }
@@ -193,8 +196,8 @@ impl Planner<'_> {
         Ok(Replica::Missing(why))
     }
 
-    /// Returns what a broker has told since it last started, and since the partition lost its
-    /// leader.
+    /// Returns the broker's description of its replica. `None` if there is none, or if it is older
+    /// than the broker's last start or the partition's present leader epoch.
     fn current_response(
         &self,
         id: &PartitionId,
@@ -219,13 +222,14 @@ impl Planner<'_> {
             .is_some_and(|moving| moving.adding.contains(&broker))
     }
 
-    /// Returns what the election of one of `survivors` loses.
+    /// Returns how many acknowledged records are lost if `elected`, one of the `survivors`, becomes
+    /// the leader.
     ///
     /// The last high watermark that Tanist has read can be seconds old, so a log that reaches it
     /// may still lack records. Only `min.insync.replicas` can rule that out. Each acknowledged
-    /// record is on that many replicas, so if fewer are missing, the best replica has it. But a
-    /// survivor can have lost its log too. So the last ISR must be known, and its members count as
-    /// missing if their logs no longer reach the watermark.
+    /// record is on that many replicas, so if fewer replicas than that are missing, the best
+    /// survivor has the record. But a survivor can have lost its log too. So the last ISR must be
+    /// known, and a member of it counts as missing if its log no longer reaches the high watermark.
     fn loss(
         &self,
         id: &PartitionId,
@@ -277,11 +281,13 @@ fn missing_compared_to_others(replica: &SurvivingReplica, survivors: &[&Survivin
     missing
 }
 
-/// Returns why a recovery must stop, if a partition is no longer as its plan says. `None` for other
-/// changes.
+/// Returns why a running recovery must stop: a partition has changed since the plan was made, or
+/// Kafka has elected another replica. Returns `None` if it may go on, or if the change is no
+/// recovery.
 ///
-/// `steps_done` counts the steps that Kafka has accepted. The leaders of all but the last of them
-/// were seen, and may have changed since for ordinary reasons.
+/// `steps_done` counts the steps that Kafka has accepted. Of these, only the last one is checked.
+/// Tanist has already seen the planned leaders of the earlier steps, and they may have changed
+/// since for ordinary reasons.
 pub fn recovery_stop(
     plan: &ChangePlan,
     steps_done: usize,

@@ -155,7 +155,8 @@ impl Planner<'_> {
         })?;
         let plan = self.change_replicas(replica_changes(placed));
 
-        // The replicas that Tanist can see move anyway, because their broker may be dead.
+        // Move the replicas that Tanist can see even if the broker has others that are hidden from
+        // Tanist, because the broker may be dead. Refuse only if hidden ones are all that is left.
         match (plan, self.cluster.readings.hidden_partitions_on(broker)) {
             (Err(ChangeRefusal::NothingToChange), Some(hidden)) => {
                 Err(ChangeRefusal::HiddenPartitions(hidden))
@@ -187,7 +188,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Returns the request with which a drain leaves enough brokers for a topic.
+    /// Returns a request that lowers the topic's replication factor to `count`, so that the brokers
+    /// that remain after a drain suffice. `None` if `count` is below `min.insync.replicas`.
     fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
         let found = self.cluster.metadata.topics.get(&topic)?;
         if count < min_isr(found) {
@@ -215,15 +217,17 @@ impl Planner<'_> {
         self.plan_moves(balance)
     }
 
-    /// Plans what the optimiser has found.
+    /// Turns the optimiser's moves into a plan.
     pub(super) fn plan_moves(&self, mut balance: Balance) -> Result<ChangePlan, ChangeRefusal> {
         let found = balance.moves.len();
-        // A partition that must wait for a broker would stop the others too.
+        // Drop the moves that Kafka cannot complete until a broker returns, because they would
+        // block the other moves. If all moves are like that, keep them, so that the refusal names
+        // the broker.
         if balance.moves.iter().any(|moved| !self.waits(moved)) {
             balance.moves.retain(|moved| !self.waits(moved));
         }
 
-        // The first moves are a valid plan too.
+        // The optimiser's moves stay a valid plan if the last ones are cut off.
         balance.moves.truncate(MOVED_PARTITIONS_MAX);
         let left_out = found - balance.moves.len();
 

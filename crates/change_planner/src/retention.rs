@@ -36,8 +36,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Refuses values that Kafka refuses with tiered storage, or ignores without it. Errors: the
-    /// values that are allowed.
+    /// Refuses values that Kafka refuses for a topic with tiered storage, or ignores for a topic
+    /// without it. The error describes the allowed values.
     pub(super) fn check_tiered_storage(
         &self,
         topic: TopicId,
@@ -80,7 +80,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns whether a broker has told the size of each partition.
+    /// Returns whether the size of each partition of the topic is known from at least one broker.
     fn knows_sizes(&self, topic: TopicId) -> bool {
         let log_dirs = &self.cluster.readings.log_dirs;
         self.cluster.partitions_of(topic).all(|(id, _)| {
@@ -90,8 +90,11 @@ impl Planner<'_> {
         })
     }
 
-    /// Forecasts the disks of the brokers, not tiered storage. Returns `None` if Kafka keeps as much
-    /// as before, or if it keeps less and the sizes are not known.
+    /// Forecasts how a new retention changes the topic's size on the brokers' disks. Remote storage
+    /// is not counted.
+    ///
+    /// Returns `None` if the retention shrinks and the sizes are unknown, or if it stays the same
+    /// for a topic without tiered storage.
     pub(super) fn retention_forecast(
         &self,
         topic: TopicId,
@@ -120,7 +123,8 @@ impl Planner<'_> {
             return None;
         }
         if then == now {
-            // People may expect that a shorter retention frees the disks.
+            // With tiered storage, say that the usage of the disks stays the same. People may
+            // expect that a shorter retention frees them.
             let unchanged = RetentionForecast {
                 deleted_bytes_max: Some(0),
                 ..self.add_up_replicas(topic, now, |bytes, _| Some(bytes))
@@ -210,7 +214,8 @@ impl Planner<'_> {
                 let arriving = bytes_per_s.saturating_mul(time.as_secs());
                 arriving.max(share_left(bytes, now.time, time))
             });
-            // Kafka deletes a segment only if the rest still reaches the limit.
+            // Kafka deletes a segment only if the remaining log is still at least `retention.bytes`
+            // long. So up to one segment more than the limit stays.
             let by_size = then.partition_bytes.map(|limit| {
                 limit.saturating_add(bytes.saturating_sub(limit) % segment_bytes.max(1))
             });
@@ -225,7 +230,8 @@ impl Planner<'_> {
         }
     }
 
-    /// `final_bytes` gets the size of a replica and how much it receives per second.
+    /// Sums the present and the future sizes of the topic's replicas. `final_bytes` forecasts one
+    /// replica from its size and the bytes that it receives per second.
     fn add_up_replicas(
         &self,
         topic: TopicId,
@@ -271,13 +277,15 @@ fn is_raised<T: Ord>(old: Option<T>, new: Option<T>) -> bool {
     }
 }
 
-/// Scales a size by the share of the old retention time that is left. `None` means no limit.
+/// Estimates how many of these bytes are left if the retention time shrinks from `old` to `new`. An
+/// `old` of `None` means unlimited retention.
 fn share_left(bytes: u64, old: Option<Duration>, new: Duration) -> u64 {
     let old_ms = old.map_or(u128::MAX, |time| time.as_millis().max(1));
     u64::try_from(u128::from(bytes) * new.as_millis() / old_ms).unwrap_or(u64::MAX)
 }
 
-/// Returns the longest time in whole hours that fits, between two others.
+/// Returns the longest retention time between `shorter` and `longer` for which `fits` is true. The
+/// result is in milliseconds, rounded to whole hours.
 fn longest(
     shorter: Duration,
     longer: Option<Duration>,

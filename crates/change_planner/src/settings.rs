@@ -67,7 +67,8 @@ impl Planner<'_> {
             }],
         )?;
         if name == MIN_ISR {
-            // After a reset, the default of the brokers counts, and that can be higher.
+            // After a reset, the brokers' default applies to the topic, and it can be higher than
+            // the old value.
             let after = to.clone().or_else(|| self.default_value(name));
             self.check_min_isr(SettingOwner::Topic(id), after.as_deref())
                 .map_err(|allowed| {
@@ -153,7 +154,8 @@ impl Planner<'_> {
             to: to.clone(),
         }];
         if broker.is_none() {
-            // A broker's own value would hide the new one.
+            // Also remove the value that each single broker has for this setting, because it would
+            // override the new cluster-wide one.
             for id in self.cluster.metadata.brokers.keys() {
                 let owner = SettingOwner::Broker(*id);
                 if let Some(value) = self.own_value(owner, name).flatten() {
@@ -179,7 +181,8 @@ impl Planner<'_> {
         Ok(self.change_settings(changes, warnings))
     }
 
-    /// Checks what Kafka and the topics allow now. Errors: the values that are allowed.
+    /// Checks a new number for a broker setting against the present thread counts, segment sizes
+    /// and ISRs. The error describes the allowed values.
     fn check_amount(
         &self,
         found: &BrokerSetting,
@@ -230,7 +233,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the plan for new values. The risk follows from what they do.
+    /// Returns the plan that sets these values. Its risk and warnings depend on how the values can
+    /// harm clients.
     pub(super) fn change_settings(
         &self,
         settings: Vec<SettingChange>,
@@ -265,7 +269,7 @@ impl Planner<'_> {
     }
 
     /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it
-    /// accepts now. Errors: the values that are allowed.
+    /// accepts now. The error describes the allowed values.
     fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
         let wanted: Option<usize> = to.and_then(|value| value.parse().ok());
         let in_sync = self
@@ -282,8 +286,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Refuses batches that fit into no segment, because Kafka would refuse them although
-    /// `max.message.bytes` allows them. Errors: the values that are allowed.
+    /// Refuses a value that makes `max.message.bytes` larger than `segment.bytes`, because Kafka
+    /// refuses a batch that does not fit into a segment. The error describes the allowed values.
     fn check_segment_size(
         &self,
         topic: TopicId,
@@ -326,8 +330,9 @@ impl Planner<'_> {
         value.or_else(|| self.default_value(name))?.parse().ok()
     }
 
-    /// Warns that Kafka forgets which replicas of partitions without a leader are complete when
-    /// `min.insync.replicas` changes (KIP-966).
+    /// Returns a warning if `min.insync.replicas` changes for partitions that have no leader. Kafka
+    /// then forgets their eligible leader replicas, which are known to have all acknowledged
+    /// records (KIP-966).
     fn forgotten_replicas(&self, change: &SettingChange) -> Option<ChangeWarning> {
         let mut partitions = NamedPartitions::new();
         let mut brokers = BTreeSet::new();
@@ -361,12 +366,14 @@ impl Planner<'_> {
                 .min()?,
         );
 
-        // A partition with one replica has none to spare with any value.
+        // Do not warn about a value of 1. A partition with a single replica has none to spare,
+        // whatever the value is.
         (min_isr > 1 && replicas <= min_isr)
             .then_some(ChangeWarning::NoReplicaToSpare { replicas, min_isr })
     }
 
-    /// Returns the partitions for which this owner's `min.insync.replicas` counts.
+    /// Returns the partitions to which a `min.insync.replicas` that is set on this topic or on the
+    /// brokers applies.
     fn partitions_of(
         &self,
         owner: SettingOwner,
@@ -403,7 +410,8 @@ impl Planner<'_> {
     /// Returns how a new value for brokers can harm clients.
     fn harm_on_brokers(&self, change: &SettingChange) -> Option<Harm> {
         let setting = &broker_setting(&change.name)?.setting;
-        // Kafka's default is the only one that no broker changes in practice.
+        // The value after a reset is known for only one setting: in practice, no broker's
+        // configuration file turns unclean elections on.
         let default = (change.name == UNCLEAN_ELECTIONS).then_some("false");
         let to = change.to.as_deref().or(default);
 
@@ -419,8 +427,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Returns the value that a topic or broker itself has. The outer `None` means that it is
-    /// unknown.
+    /// Returns the value that is set directly on this topic or broker. `Some(None)` means that none
+    /// is set, and `None` that Tanist does not know.
     pub(super) fn own_value(&self, owner: SettingOwner, name: &str) -> Option<Option<String>> {
         let readings = self.cluster.readings;
         let (own, setting) = match owner {
@@ -450,7 +458,8 @@ impl Planner<'_> {
         Some(comparable(topic_setting(name), monitored.get(name)?))
     }
 
-    /// Returns the default of the brokers, which any topic without a value of its own shows.
+    /// Returns the brokers' default for a topic setting. It is read from a topic that does not
+    /// override the setting.
     pub(super) fn default_value(&self, name: &str) -> Option<String> {
         self.cluster
             .readings

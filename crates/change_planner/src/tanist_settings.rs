@@ -28,13 +28,15 @@ pub const MODE: &str = "act.mode";
 pub fn with_changed_settings(file: &Policy, changed: &ChangedSettings) -> Policy {
     let mut policy = file.clone();
     for (name, setting) in changed {
-        // Another version of Tanist may not allow the value. Then the settings file applies.
+        // Another version of Tanist may have accepted a value that this version does not allow.
+        // Ignore that error, so that the value from the settings file applies.
         drop(set(&mut policy, name, &setting.value));
     }
     policy
 }
 
-/// Returns the changed settings that this build cannot apply, because a newer one has accepted them.
+/// Returns the names of the changed settings that this version of Tanist cannot apply. A newer
+/// version has accepted them.
 pub fn unknown_settings<'c>(policy: &Policy, changed: &'c ChangedSettings) -> Vec<&'c str> {
     changed
         .iter()
@@ -55,7 +57,8 @@ pub fn plan_tanist_change(
 ) -> Option<Result<ChangePlan, ChangeRefusal>> {
     let (name, value) = match request {
         ChangeRequest::TanistSetting { name, value, .. } => (name, value),
-        // Operators may undo changes, but only admins may change Tanist.
+        // Refuse to undo a change of Tanist's own settings. Operators may request an undo, but only
+        // admins may change these settings.
         ChangeRequest::Undo { change } => {
             return changes
                 .get(change)?
@@ -102,7 +105,8 @@ pub fn plan_tanist_change(
 }
 
 struct NewValue {
-    /// In the form of the settings file. `None` if the settings file applies again.
+    /// The new value, written as in the settings file. `None` if the value from that file applies
+    /// again.
     value: Option<String>,
     policy: Policy,
     /// [`Risk::None`] if Tanist becomes more careful, which needs no approval.
@@ -127,7 +131,8 @@ fn plan_value(
             return Err(ChangeRefusal::NothingToChange);
         }
 
-        // Only admins can request this, and lost tokens must end at once.
+        // A setting about a person needs no approval. Only admins can request it, and a lost token
+        // must stop working at once.
         return Ok(NewValue {
             value,
             policy: file.clone(),
@@ -157,7 +162,8 @@ fn plan_value(
         BolderValue::Higher if amount(&new) > amount(&old) => Risk::Reversible,
         BolderValue::Lower if amount(&new) < amount(&old) => Risk::Reversible,
         BolderValue::Higher | BolderValue::Lower => Risk::None,
-        // Otherwise, a person whom a house rule stops could remove it without an approval.
+        // Every change of such a setting needs an approval. Otherwise, a person whom a house rule
+        // stops could simply remove the rule.
         BolderValue::Any => Risk::Costly,
     };
     Ok(NewValue {
@@ -167,7 +173,8 @@ fn plan_value(
     })
 }
 
-/// Sets a value as people write it. Errors: the values that are allowed.
+/// Parses `text` as people write it, and stores it in the policy's setting `name`. The error
+/// describes the allowed values.
 fn set(policy: &mut Policy, name: &str, text: &str) -> Result<(), String> {
     let written = serde_json::from_str(text).unwrap_or_else(|_| text.into());
     let mut entries = policy.entries();
@@ -208,7 +215,8 @@ fn plain(value: &Json) -> String {
         .map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Returns a number that grows with the value.
+/// Converts a setting's value (a number, mode, duration or size) to a number, so that the old and
+/// the new value can be compared.
 fn amount(value: &str) -> u128 {
     if let Ok(number) = value.parse::<u128>() {
         return number;

@@ -103,7 +103,8 @@ fn large_plan_contains_only_the_most_useful_moves() {
     assert_eq!(plan.partition_count(), MOVED_PARTITIONS_MAX);
     assert_eq!(plan.warnings, [ChangeWarning::MoreMoves { partitions: 2 }]);
 
-    // The optimiser can leave moves out. Other requests need all of them.
+    // Only a rebalance can leave moves out to stay within the size limit of a plan. Other requests
+    // need all their moves.
     let all = cluster.metadata().partitions.keys();
     let all = all.map(|partition| ReplicaChange {
         partition: *partition,
@@ -943,7 +944,8 @@ fn throttle_of_somebody_else_is_restored() {
     "#]]
     .assert_eq(&show(Ok(cleanup)));
 
-    // For a moment, the readings still contain the throttle of the change itself.
+    // For a moment after the change has removed its throttle, the readings still contain that
+    // throttle.
     set(&mut cluster, "50000000", "0:3");
     let found = |at| {
         let change = Change {

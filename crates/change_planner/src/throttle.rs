@@ -1,5 +1,6 @@
-//! Lowers the throttle of a reassignment while other replicas fall behind, and then stops it. Also
-//! finds the throttles that somebody else has set, before a change replaces them.
+//! Lowers the throttle rate of a reassignment while other replicas fall out of sync, and stops the
+//! reassignment if that does not help. Also finds the throttles that somebody else has set, before
+//! a change replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,30 +14,32 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::throttle::THROTTLE_RATES;
 use tanist_observe::readings::Readings;
 
-/// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one
-/// is behind. The same time must pass before the limit is halved again.
+/// How long other replicas must be out of sync before the throttle rate of a reassignment is
+/// halved. Kafka needs 30 s to notice that a replica lags. The same time must pass before the rate
+/// is halved again.
 const SLOWER_AFTER: Duration = Duration::from_secs(30);
 
-/// How long no replicas may be behind before the limit is doubled, or the reassignment begins
-/// again.
+/// How long a reassignment must disturb no other replicas before its lowered throttle rate is
+/// doubled, or before it begins again after a stop.
 const FASTER_AFTER: Duration = Duration::from_mins(5);
 
-/// Below this share of the planned limit, new replicas of busy partitions would never catch up, so
-/// the reassignment stops.
+/// The throttle rate is never lowered below the planned rate divided by this number. The new
+/// replicas of busy partitions would then never catch up, so the reassignment stops instead.
 const LOWEST_SHARE: u64 = 8;
 
-/// Settings are read every 30 s, and later if a broker is busy. Until then, the throttle of a
-/// change that has just ended looks as if somebody else had set it.
+/// How long the readings may still show a throttle after a change has removed it. Settings are read
+/// every 30 s, and later if a broker is busy. In that time, the throttle must not be mistaken for
+/// one that somebody else has set.
 pub(super) const READ_WITHIN: Duration = Duration::from_mins(2);
 
 /// Whether other replicas have fallen behind since a reassignment began.
 #[derive(Debug, Clone)]
 pub struct ThrottleWatch {
-    /// The smallest number of partitions with replicas out of sync so far. These have another
-    /// cause.
+    /// The smallest number of partitions with replicas out of sync since the watch began. The
+    /// reassignment is not blamed for that many.
     fewest_behind: usize,
     is_worse: bool,
-    /// When that began, or when the limit was last changed.
+    /// When `is_worse` last changed, or when the throttle rate was last adjusted.
     since: Timestamp,
     is_stopped: bool,
 }
@@ -58,8 +61,8 @@ impl ThrottleWatch {
         }
     }
 
-    /// Returns the limit that should apply now, or `None` if the reassignment should stop.
-    /// `current` is the limit that applies.
+    /// Returns the throttle rate that should apply now, or `None` if the reassignment should stop.
+    /// `current` is the present rate.
     pub fn next_rate(
         &mut self,
         now: Timestamp,
@@ -140,7 +143,7 @@ fn partitions_behind(
         .count()
 }
 
-/// Returns the step that changes the limit of all brokers of a plan.
+/// Returns the step that sets a new throttle rate on all brokers that the plan throttles.
 pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
     let settings = setting_changes(&plan.steps)
         .filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()))
@@ -152,7 +155,8 @@ pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
     ChangeStep::ChangeSettings { settings }
 }
 
-/// Returns the throttles that the plan replaces, as changes that restore them.
+/// Returns the throttle settings that somebody else has set and that the plan would overwrite. Each
+/// comes as the setting change that restores it.
 pub fn foreign_throttles<'a>(
     plan: &ChangePlan,
     readings: &Readings,

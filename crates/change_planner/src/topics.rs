@@ -90,10 +90,12 @@ impl Planner<'_> {
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
-    /// Warns of the Kafka Streams applications that stop if their input gets these partitions.
+    /// Warns about the Kafka Streams applications that would stop if their input topic got the
+    /// `added` partitions.
     ///
-    /// An internal topic needs as many partitions as its largest input, and Streams never adds any.
-    /// Its name begins with the application's ID, which is also the name of the consumer group.
+    /// An internal topic of Streams needs as many partitions as its largest input, and Streams
+    /// never adds any. The topic's name begins with the application's ID, which is also the name of
+    /// the consumer group.
     fn streams_warnings(&self, input: &str, added: std::ops::Range<u32>) -> Vec<ChangeWarning> {
         let groups = &self.cluster.work.topics_by_group;
         let mut applications = BTreeSet::new();

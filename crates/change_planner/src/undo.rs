@@ -15,8 +15,8 @@ use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 
-/// Returns the brokers that were drained and not returned. A broker that has replicas again counts
-/// as returned.
+/// Returns the brokers that are still drained. A drain ends when a person requests the broker's
+/// return, or when the broker has replicas again.
 pub(super) fn drained_brokers(
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
     metadata: &ClusterMetadata,
@@ -36,8 +36,8 @@ pub(super) fn drained_brokers(
     drained.difference(&in_use).copied().collect()
 }
 
-/// Returns the newest drain of each broker, unless the broker was returned. `past` are the changes
-/// that were carried out.
+/// Returns the newest drain of each broker, unless a later change has returned the broker or undone
+/// the drain. `past` has the changes that were carried out.
 pub fn drains<'a>(
     past: impl IntoIterator<Item = (ChangeId, &'a Arc<ChangePlan>)>,
 ) -> BTreeMap<BrokerId, ChangeId> {
@@ -96,8 +96,9 @@ fn undoes(request: &ChangeRequest, id: ChangeId, change: &Change) -> bool {
 }
 
 impl Planner<'_> {
-    /// Moves the old replicas back. From then on, the broker also gets new ones, so there is a plan
-    /// even if nothing moves.
+    /// Plans to give a broker the replicas back that it has lost through a drain or a failure. A
+    /// return also lets a drained broker get new replicas again, so there is a plan even if nothing
+    /// moves.
     pub(super) fn return_replicas(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
         if let Some(lost) = self.cluster.work.lost_replicas.get(&broker) {
@@ -146,7 +147,8 @@ impl Planner<'_> {
             }
         }
 
-        // A partition that must wait would stop the others too. If all must, the refusal says why.
+        // Leave out the partitions that cannot be moved now, because they would block the others.
+        // If none can be moved, plan them anyway, so that the refusal says why.
         let changes = if possible.is_empty() {
             waiting
         } else {
@@ -164,7 +166,8 @@ impl Planner<'_> {
             return Err(ChangeRefusal::CannotUndo { change });
         }
 
-        // The old order of the replicas alone would not end a demotion.
+        // Undo a demotion or a promotion with the opposite request. Restoring the old replica order
+        // alone would leave the broker marked as demoted.
         if let Some(request) = past.request.opposite() {
             return plan_change(
                 &request,
@@ -195,8 +198,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the old values of the settings, without those that somebody has changed since. The
-    /// readings can be older than the change.
+    /// Returns the changes that restore the old values of the settings. Settings that somebody has
+    /// changed again are left out, and noted in `since`. A setting that still shows its old value
+    /// is restored too, because the readings can be older than the change.
     fn old_settings(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<SettingChange> {
         let mut old = Vec::new();
         for change in setting_changes(&past.steps).filter(|change| !is_throttle(&change.name)) {
@@ -220,7 +224,8 @@ impl Planner<'_> {
         old
     }
 
-    /// Returns `None` if the topic or broker does not exist.
+    /// Returns the name of the topic or broker that a setting belongs to, or `None` if it does not
+    /// exist.
     fn owner_name(&self, owner: SettingOwner) -> Option<String> {
         let metadata = self.cluster.metadata;
         match owner {
@@ -233,7 +238,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the old replicas of the partitions that are still on the brokers of the change.
+    /// Returns the changes that move partitions back to their replicas from before `past`.
+    /// Partitions that somebody has moved elsewhere since are left out, and noted in `since`.
     fn old_replicas(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<ReplicaChange> {
         let changes: BTreeMap<PartitionId, _> = moved_partitions(past)
             .map(|change| (change.partition, change))
@@ -246,8 +252,8 @@ impl Planner<'_> {
                 continue;
             };
 
-            // While Kafka moves a partition, it lists the old and the new replicas. The plan is
-            // then refused.
+            // While Kafka reassigns a partition, it lists both the old and the new replicas.
+            // Include such a partition, so that the safety check refuses the plan.
             if has_same_brokers(&partition.replicas, &change.to) || partition.reassigning {
                 old.push(ReplicaChange {
                     partition: id,

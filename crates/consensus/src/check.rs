@@ -26,7 +26,8 @@ pub enum Rejected {
     Sender { named: NodeId },
     #[error("the message is addressed to {named}")]
     Addressee { named: NodeId },
-    /// This is normal until the leader has replaced the lost store.
+    /// The message is for an earlier data directory of this node, which was lost. That is normal
+    /// until the trio leader has replaced the old Raft ID with the new one.
     #[error("the message is addressed to another data directory of this node")]
     OtherStore,
     #[error("the message comes from another trio")]
@@ -35,7 +36,7 @@ pub enum Rejected {
     AwaitsAdmission,
     #[error("the leader contradicts the committed entry {index}")]
     ContradictsCommitted { index: RaftIndex },
-    /// raft-rs treats messages with term 0 as its own.
+    /// The message has term 0. raft-rs would treat it as a local message of this node.
     #[error("the message has no term")]
     NoTerm,
     #[error("the message has an index or a term that is too large")]
@@ -46,7 +47,7 @@ pub enum Rejected {
     /// A snapshot that is missing, unexpected or contradictory.
     #[error("the message has an invalid snapshot")]
     Snapshot,
-    /// The leader believes that this node has entries that it lacks.
+    /// The leader tells this node to commit entries that this node does not have.
     #[error("the leader expects entries up to {commit}, but this log ends at {last}")]
     CommitBeyondLog { commit: RaftIndex, last: RaftIndex },
     /// A follower acknowledges entries that this leader has not created.
@@ -125,7 +126,8 @@ pub(super) fn check(
     }
 }
 
-/// A member listens only to its own trio, and an empty node only to a leader.
+/// Refuses messages from another trio. An empty node belongs to no trio yet, and accepts only the
+/// kinds of messages that a leader sends.
 fn check_trio(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
     let own = raft.store().newest_snapshot();
     if own.index == RaftIndex(0) {
@@ -142,8 +144,9 @@ fn check_trio(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<()
     }
 }
 
-/// A leader has all committed entries, unless a node that elected it had lost data. raft-rs does
-/// not compare them, and would acknowledge a log that this node does not have.
+/// Refuses an append that contradicts an entry which this node has committed. That happens only if
+/// a node that elected the leader had lost data. raft-rs does not compare committed entries, and
+/// would acknowledge a log that this node does not have.
 fn check_committed_entries(
     raft: &raft::Raft<MemLog>,
     message: &RaftPeerMessage,
@@ -185,14 +188,15 @@ fn check_numbers(message: &RaftPeerMessage) -> Result<(), Rejected> {
     }
 }
 
+/// Checks that the entries of an append have consecutive indexes, ordered terms and valid bodies.
 /// raft-rs assumes that indexes are consecutive, and panics on a conflict below its commit index.
 fn check_entries(message: &RaftPeerMessage) -> Result<(), Rejected> {
     if message.entries.len() > ENTRIES_MAX || message.log_term > message.term {
         return Err(Rejected::Entries);
     }
 
-    // The log begins at index 1. raft-rs takes term 0 as a match for any index that its log does
-    // not have.
+    // Refuse an append whose previous entry has index 0 or term 0. The log begins at index 1, and
+    // raft-rs takes term 0 as a match for any index that its log does not have.
     if message.index == 0 || message.log_term == 0 {
         return Err(Rejected::Entries);
     }
@@ -222,8 +226,8 @@ fn is_valid_body(entry: &wire::LogEntry) -> bool {
     }
 }
 
-/// raft-rs panics on a heartbeat that commits entries beyond the log. It ignores heartbeats of
-/// earlier terms.
+/// Refuses a heartbeat that commits entries beyond this node's log, because raft-rs would panic.
+/// Heartbeats of earlier terms pass, because raft-rs ignores them.
 fn check_commit(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
     let last = raft.raft_log.last_index();
     if raft.term <= message.term && last < message.commit {
@@ -278,7 +282,8 @@ fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
         && index <= RaftIndex(NUMBER_MAX)
         && Term(0) < term
         && term <= Term(message.term)
-        // The conversion into sets would hide a node that is named twice.
+        // Compare the counts to find a node that is named twice. The conversion into sets would
+        // hide it.
         && ids_in_message == distinct_ids
         && members.check().is_ok();
 

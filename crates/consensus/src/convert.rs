@@ -122,7 +122,8 @@ pub(super) fn entry_to_raft(entry: LogEntry) -> Option<eraftpb::Entry> {
     Some(converted)
 }
 
-/// Tanist never writes entries of the old kind `EntryConfChange`.
+/// Converts a log entry from raft-rs. The old kind `EntryConfChange` becomes `Unspecified`, because
+/// Tanist never writes it.
 pub(super) fn entry_from_raft(entry: &eraftpb::Entry) -> LogEntry {
     let kind = match entry.get_entry_type() {
         eraftpb::EntryType::EntryNormal => EntryKind::Record,

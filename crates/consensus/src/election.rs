@@ -4,8 +4,8 @@
 //! leader changes. Drawing at every tick would favour short timeouts, and more elections would end
 //! without a winner.
 //!
-//! After such an election, a candidate tries again sooner than raft-rs would. The first timeout is
-//! long so that the intents of the old leader can expire; this has already happened by then.
+//! After an election without a winner, a candidate tries again sooner than raft-rs would. Only the
+//! first timeout has to be long, so that the old leader's plans expire before a new leader acts.
 
 use std::ops::Range;
 
@@ -62,8 +62,8 @@ impl ElectionTimer {
         raft.set_randomized_election_timeout(self.timeout_ticks);
     }
 
-    /// The setter of raft-rs panics if the range is empty. `PeerOptions::check` makes sure that it
-    /// is not.
+    /// Draws an election timeout. raft-rs panics on a timeout outside its range, so the range must
+    /// not be empty. `PeerOptions::check` makes sure of that.
     fn draw(&mut self) -> usize {
         self.draw_from(self.ticks_min..self.ticks_max)
     }

@@ -10,7 +10,8 @@ use super::members::Members;
 use tanist_model::basics::chain::sha256;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 
-/// The lowest bits of a Raft ID are the name. The other 48 come from the store.
+/// How many of the lowest bits of a Raft ID hold the node's name. The other 48 bits are a hash of
+/// its store's ID.
 const NAME_BITS: u32 = 16;
 
 /// The highest value of `node.id`.
@@ -27,7 +28,8 @@ pub fn name_of(id: NodeId) -> NodeId {
     NodeId(id.0 & NAME_MAX)
 }
 
-/// Returns how the audit log calls the store in a Raft ID, or `None` if the ID is only a name.
+/// Returns the part of a Raft ID that identifies the node's store, in hexadecimal, as the audit log
+/// shows it. `None` if the ID is only a name.
 pub(super) fn store_of(id: NodeId) -> Option<String> {
     (id != name_of(id)).then(|| format!("{:012x}", id.0 >> NAME_BITS))
 }
@@ -42,7 +44,8 @@ fn hash(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(digest.0.first_chunk::<8>().copied().unwrap_or_default())
 }
 
-/// Identifies a trio from its founding or recovery on. A single node has the default.
+/// Identifies a trio. A trio gets a new ID when it is founded, or recovered from one node's data. A
+/// single node has the default ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TrioId(pub u64);
 
@@ -59,7 +62,8 @@ impl TrioId {
 pub struct Standing {
     pub raft_id: NodeId,
     pub trio: TrioId,
-    /// The last applied entry, or 0 on an empty node. The node was a member at or before it.
+    /// The last entry that the node has applied, or 0 if it is empty. The node had joined the trio
+    /// at or before this index.
     pub applied: RaftIndex,
 }
 
@@ -67,7 +71,7 @@ pub struct Standing {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admission {
     pub own: Standing,
-    /// The members at `own.applied` or later.
+    /// The trio's members, as of the index `own.applied` or a later one.
     pub members: Members,
 }
 
@@ -90,7 +94,8 @@ impl Admission {
             return Err(NotAdmitted::OtherTrio);
         }
 
-        // A node that is ahead may have joined with an entry that this node still lacks.
+        // A node that is not among the members has been replaced, unless it has applied more
+        // entries than this node. It may then have joined with an entry that this node still lacks.
         if other.applied <= self.own.applied && !self.members.all().contains(&other.raft_id) {
             return Err(NotAdmitted::Replaced(name_of(other.raft_id)));
         }

@@ -26,9 +26,9 @@ pub enum Input {
     Persisted(PersistToken),
     /// The encoded state after applying everything up to `index`.
     SnapshotTaken {
-        /// The index from [`Output::NeedSnapshot`], not that of the last record. Otherwise the
-        /// snapshot could lack a member that was added after this record, and that member could
-        /// never receive it.
+        /// The index from [`Output::NeedSnapshot`]. Do not pass the index of the last record
+        /// instead: the snapshot could then lack a member that was added after that record, and the
+        /// new member could never receive the snapshot.
         index: RaftIndex,
         state: Bytes,
     },
@@ -121,10 +121,11 @@ pub struct Persist {
     /// New entries. They replace all stored entries from the index of the first one on.
     pub entries: Vec<LogEntry>,
     pub snapshot: Option<SnapshotWrite>,
-    /// Entries up to and including this one may be deleted. The store must remember the position of
-    /// the last one.
+    /// Entries up to and including this index may be deleted. The store must remember the index and
+    /// the term of the last deleted entry.
     pub compact_up_to: Option<RaftIndex>,
-    /// False if a crash may lose the write without harm, as with a commit index alone.
+    /// Whether the write must be synced to the disk. `false` if a crash may lose it without harm,
+    /// for example if only the commit index has changed.
     pub must_sync: bool,
 }
 
@@ -142,9 +143,9 @@ pub enum SnapshotWrite {
 pub struct HardState {
     /// The newest term that this node knows.
     pub term: Term,
-    /// The node that it voted for in that term.
+    /// The node that this node has voted for in `term`.
     pub vote: Option<NodeId>,
-    /// The last entry that it knows to be committed. May be outdated.
+    /// The last entry that this node knows to be committed. May be outdated.
     pub commit: RaftIndex,
 }
 
@@ -194,9 +195,10 @@ pub enum DropReason {
     LearnerBehind,
     /// The leader cannot remove itself. Transfer leadership first.
     WouldRemoveLeader,
-    /// Another leader has written a different entry at its index.
+    /// Another leader has written a different entry at the proposal's index.
     Superseded,
-    /// A snapshot covers its index, so the record may have been committed. Check the state.
+    /// This node has installed a snapshot that covers the proposal's index, so it cannot tell
+    /// whether the proposal was committed. The caller must check the state.
     OutcomeUnknown,
 }
 

@@ -1,8 +1,8 @@
 //! How an empty node becomes a member.
 //!
-//! It asks the other nodes again and again, and never votes meanwhile. If they have a leader, that
-//! leader adds it as a learner. If all three are empty, each writes the same first snapshot. Two
-//! empty nodes wait, because the third may have the only copy of the data.
+//! An empty node keeps asking the other nodes to admit it, and never votes meanwhile. If they have
+//! a leader, that leader adds it as a learner. If all three nodes are empty, each writes the same
+//! first snapshot. Two empty nodes wait, because the third may have the only copy of the data.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use super::start::RecoveredState;
 use super::wire::{MessageKind, RaftPeerMessage};
 use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
-/// A learner that misses more heartbeats gets no vote. A dead second voter would stop the trio.
+/// A learner that has been silent for more than this many heartbeats is not promoted to a voter. If
+/// it were dead and became the second voter, the trio would have no majority.
 const MISSED_HEARTBEATS_MAX: usize = 4;
 
 /// The newest request to join that a node has sent, or its response to one.
@@ -27,7 +28,7 @@ pub(super) struct Contact {
 }
 
 impl Peer {
-    /// Returns what decides which nodes may connect to this one now.
+    /// Returns this node's trio and members, which decide whether another node may connect to it.
     pub fn admission(&self) -> Admission {
         Admission {
             own: Standing {
@@ -56,7 +57,9 @@ impl Peer {
                 .filter(|contact| contact.trio.is_none())
                 .map(|contact| contact.raft_id);
 
-            // A voter that has stored the admission of its own successor was not lost after all.
+            // The learner was added to replace a voter whose store seemed lost. If that voter has
+            // since stored all applied entries, including the learner's admission, it is back. Keep
+            // the voter.
             let is_voter_back = learner.is_some()
                 && voter
                     .and_then(|id| status.matched.get(&id))
@@ -68,7 +71,8 @@ impl Peer {
             }
         }
 
-        // Pass over silent learners. They stay members, because a removed one could not return.
+        // Neither promote nor remove a learner that has gone silent. It stays a member, because a
+        // removed learner could not return.
         let mut present = status.members.clone();
         for learner in &status.members.learners {
             let is_silent = !self.recent_senders.values().any(|(id, _)| id == learner);
@@ -81,7 +85,7 @@ impl Peer {
         next_change(&present, &wanted)
     }
 
-    /// Returns whether this node is empty.
+    /// Returns whether this node is empty: it has no Raft snapshot yet, and waits to join a trio.
     pub(super) fn awaits_admission(&self) -> bool {
         self.raw.store().newest_snapshot().index == RaftIndex(0)
     }
@@ -143,7 +147,8 @@ impl Peer {
         }
 
         let mut first = RecoveredState::new_trio(voters);
-        // The other two may have a leader already, whose term this node has seen.
+        // The other two nodes may already have elected a leader. Keep the newer term if this node
+        // has seen it.
         first.hard_state.term = first.hard_state.term.max(Term(self.raw.raft.term));
         // raft-rs only refuses invalid options, and it has accepted these at the start.
         let Ok(raw) = start_raft(&self.options, first.clone(), &self.logger) else {
@@ -154,7 +159,8 @@ impl Peer {
         self.trio = trio;
         self.install(first.snapshot.clone());
 
-        // All inputs wait for this write, so this node votes only once its disk names the trio.
+        // All inputs wait until this write is finished, so this node cannot vote before the trio's
+        // ID is on its disk.
         let write = Persist {
             hard_state: Some(first.hard_state),
             snapshot: Some(SnapshotWrite::Received(first.snapshot)),

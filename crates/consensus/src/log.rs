@@ -47,7 +47,7 @@ impl MemLog {
         &self.snapshot
     }
 
-    /// Returns whether a node needs a newer snapshot than the newest one, and resets the answer.
+    /// Returns whether a node needs a newer snapshot than this log has, and clears that flag.
     pub(super) fn take_newer_snapshot_wanted(&self) -> bool {
         self.newer_snapshot_wanted.take()
     }
@@ -86,8 +86,8 @@ impl MemLog {
         self.snapshot = snapshot;
     }
 
-    /// Stores a snapshot that this node has created. Keeps older entries up to a total size of
-    /// `bytes_max`.
+    /// Stores a snapshot that this node has created. Of the entries that the snapshot covers, keeps
+    /// the newest ones up to a total size of `bytes_max`.
     pub(super) fn set_snapshot(&mut self, snapshot: SnapshotData, bytes_max: u64) {
         let covered = snapshot.index.0.minus(self.compacted_to.index.0);
         let covered = usize::try_from(covered)
@@ -193,8 +193,9 @@ impl Storage for MemLog {
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         let newest = &self.snapshot;
-        // A node refuses a snapshot that does not list it, and the newest one may be older than a
-        // new learner.
+        // Ask for a new snapshot if the present one is too old for the receiver. A node refuses a
+        // snapshot that does not list it as a member, which happens to a learner that was added
+        // later.
         if newest.index.0 == 0
             || newest.index.0 < request_index
             || !newest.members.all().contains(&NodeId(to))

@@ -27,7 +27,8 @@ pub(super) const TRIO_SIZE: usize = 3;
 /// about as many.
 const LEARNER_LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// The members of the trio. A change in progress adds the last three fields.
+/// The members of the trio. The last three fields are set only while a change of members is in
+/// progress (joint consensus).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Members {
     /// Nodes that vote and whose acknowledgements count.
@@ -128,10 +129,10 @@ pub enum MemberChange {
 /// Returns the next change that brings the members closer to the wanted Raft IDs, or `None` if
 /// there is nothing to do.
 ///
-/// A new node takes the place of the voter with its name, or of one whose name is not wanted, or a
-/// free place. No voter is removed otherwise, so a mistake in the settings never costs a vote.
-/// The leader calls this regularly and can ignore a refused change, because the next call returns
-/// it again.
+/// A new node replaces the voter that has its name, or else a voter whose name is not wanted, or
+/// else it takes a free place. No voter is removed otherwise, so a mistake in the settings never
+/// costs a vote. The leader calls this regularly and can ignore a refused change, because the next
+/// call returns it again.
 pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<MemberChange> {
     if !present.voters_outgoing.is_empty() {
         return None;
@@ -237,7 +238,8 @@ fn check_promotion(
     Ok(())
 }
 
-/// raft-rs panics if a leader has removed itself and then writes its next entry.
+/// Refuses to remove this node itself. raft-rs panics if a leader has removed itself and then
+/// writes its next entry.
 fn refuse_self(raft: &raft::Raft<MemLog>, node: NodeId) -> Result<(), DropReason> {
     if node.0 == raft.id {
         Err(DropReason::WouldRemoveLeader)

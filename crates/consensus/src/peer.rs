@@ -27,11 +27,13 @@ pub struct Peer {
     pub(super) raw: RawNode<MemLog>,
     /// Kept because an empty node starts raft-rs again when it founds a trio.
     pub(super) logger: slog::Logger,
-    /// On an empty node, the trio of the leader that it has heard last.
+    /// The trio that this node belongs to. On an empty node, the trio of the leader that it has
+    /// heard from last.
     pub(super) trio: TrioId,
-    /// By the name of the other node.
+    /// The newest request to join, or response to one, from each other node, by its name.
     pub(super) contacts: BTreeMap<NodeId, Contact>,
-    /// By the name of each node that has just sent a message: its Raft ID, and the ticks since.
+    /// The nodes that have recently sent a message, by name. Each has its Raft ID and the number of
+    /// ticks since that message.
     ///
     /// `recent_active` of raft-rs cannot replace this. It is cleared at each election timeout, so a
     /// caller with the same period may never see it set.
@@ -42,10 +44,11 @@ pub struct Peer {
     pub(super) outputs: Vec<Output>,
     /// The last committed index that was output.
     pub(super) applied: RaftIndex,
-    /// This node's proposals by log index, until that index is committed.
+    /// The term and the token of this node's proposals, by log index, until that index is
+    /// committed.
     pub(super) proposals: BTreeMap<RaftIndex, (Term, u64)>,
-    /// Members by the index of the change that created them. Needed for snapshots at an earlier
-    /// index.
+    /// The members after each change since the newest snapshot, by the change's index. A snapshot
+    /// must list the members as of its own index, which can be older than the last change.
     pub(super) members_since: BTreeMap<RaftIndex, Members>,
     /// For each node that is receiving a snapshot, the ticks since it was sent.
     pub(super) snapshots_in_flight: BTreeMap<NodeId, usize>,
@@ -230,8 +233,8 @@ impl Peer {
 
     fn enqueue(&mut self, input: Input) {
         if let Some(newest) = heartbeat_from(&input) {
-            // Keep only the newest heartbeat of each node. While a disk stalls for minutes,
-            // hundreds would queue up and then all get a response at once.
+            // Keep only the newest queued heartbeat of each node. If the disk stalls for minutes,
+            // hundreds would otherwise queue up, and then all get a response at once.
             self.inbox
                 .retain(|queued| heartbeat_from(queued) != Some(newest));
         }
@@ -241,7 +244,8 @@ impl Peer {
             return;
         }
 
-        // Raft tolerates lost messages and ticks, but a proposal must always get a response.
+        // The queue is full, so drop the input. Raft tolerates lost messages and ticks, but a
+        // proposal must always get a response.
         match input {
             Input::Propose(RaftProposal { token, .. }) | Input::ChangeMembers { token, .. } => {
                 self.outputs.push(Output::Dropped {
@@ -268,7 +272,8 @@ impl Peer {
             Input::Message { from, message } => self.handle_message(from, *message),
             Input::Propose(proposal) => {
                 self.propose(proposal);
-                // Write proposals that waited together in one disk write.
+                // Append all proposals that wait at the front of the queue, so that they share one
+                // disk write.
                 while let Some(Input::Propose(_)) = self.inbox.front() {
                     if let Some(Input::Propose(proposal)) = self.inbox.pop_front() {
                         self.propose(proposal);
@@ -291,7 +296,8 @@ impl Peer {
                 self.respond_to_proposal(token, appended);
             }
             Input::TransferLeadership { to } => {
-                // On a follower, raft-rs would forward the request to the leader.
+                // Only the leader handles this request. On a follower, raft-rs would forward it to
+                // the leader.
                 if self.raw.raft.state == StateRole::Leader
                     && let Some(voter) = with_name_of(to, &self.members().voters)
                 {
@@ -327,8 +333,8 @@ impl Peer {
         if let Err(reason) = check::check(&self.raw.raft, from, &message) {
             self.outputs.push(Output::Rejected { from, why: reason });
             let fault = match reason {
-                // A leader tells a follower to commit only entries that this follower has
-                // acknowledged.
+                // A leader tells a follower to commit only entries that the follower has
+                // acknowledged. If this node lacks them, its disk has lost data.
                 Rejected::CommitBeyondLog { commit, last } => PeerFault::LostAcknowledged {
                     acknowledged: commit,
                     held: last,
@@ -342,7 +348,8 @@ impl Peer {
         }
 
         if self.awaits_admission() {
-            // The first snapshot binds this node to the trio.
+            // An empty node adopts the sender's trio for now. It is bound to that trio only once it
+            // has stored its first snapshot.
             self.trio = TrioId(message.trio);
         }
 
@@ -428,7 +435,8 @@ impl Peer {
     pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>) {
         for message in messages {
             let to = name_of(NodeId(message.to));
-            // While this node replaces its own lost store, Raft still counts that store as a voter.
+            // Send nothing to this node's own name. After this node has lost its store, Raft still
+            // counts the old Raft ID as a voter until it is replaced.
             if to == name_of(self.options.id) {
                 continue;
             }
@@ -493,7 +501,7 @@ pub(super) fn start_raft(
     } = recovered;
 
     let applied = snapshot.index;
-    // The check refuses entries of an unspecified kind, so none is left out here.
+    // `RecoveredState::check` refuses entries of an unspecified kind, so this filter drops nothing.
     let entries = entries
         .into_iter()
         .filter_map(convert::entry_to_raft)

@@ -35,8 +35,9 @@ impl Peer {
         self.send(messages);
         let mut committed = ready.take_committed_entries();
 
-        // raft-rs updates its progress table when a write is reported. Apply member changes only
-        // after that.
+        // Hold back the committed entries from the first member change on, until the disk write is
+        // reported. raft-rs updates its progress table at that report, so the members must not
+        // change before.
         let first_change = committed
             .iter()
             .position(|entry| entry.get_entry_type() != eraftpb::EntryType::EntryNormal);

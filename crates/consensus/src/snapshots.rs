@@ -62,8 +62,8 @@ impl Peer {
             .mut_store()
             .set_snapshot(snapshot.clone(), self.options.keep_bytes);
 
-        // The snapshot proves that its index is committed, but the commit index on disk may be
-        // older.
+        // Store the hard state with the snapshot, because the commit index on the disk may be older
+        // than the snapshot's index.
         let hard_state = Some(convert::hard_state_from_raft(&self.raw.raft.hard_state()));
         let snapshot = Some(SnapshotWrite::Own(snapshot));
         self.begin_write(

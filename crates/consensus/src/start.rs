@@ -31,13 +31,15 @@ pub struct PeerOptions {
     pub message_bytes_max: u64,
     /// Largest number of in-flight append messages to one follower.
     pub appends_in_flight_max: usize,
-    /// Proposals are dropped while more than this is uncommitted.
+    /// Proposals are dropped while the uncommitted entries have more than this many bytes.
     pub uncommitted_bytes_max: u64,
     /// Larger records are dropped.
     pub record_bytes_max: usize,
-    /// Number of entries that the store keeps before the newest snapshot.
+    /// How many entries the store keeps on disk for slow followers, although the newest snapshot
+    /// covers them.
     pub keep_entries: u64,
-    /// Size of the entries that the memory keeps before the newest snapshot.
+    /// How many bytes of entries stay in memory for slow followers, although the newest snapshot
+    /// covers them.
     pub keep_bytes: u64,
     /// The peer requests a snapshot after this many entries.
     pub snapshot_each_entries: u64,
@@ -227,7 +229,8 @@ impl RecoveredState {
         self.snapshot.members = Members::voters([id]);
         self.snapshot.trio = TrioId::founded_by(&self.snapshot.members.voters);
 
-        // Raft would apply these changes again, and bring back the lost members.
+        // Blank out the member changes in the log. Raft would otherwise apply them again, and bring
+        // back the lost members.
         for entry in &mut self.entries {
             if entry.kind == EntryKind::Members {
                 entry.kind = EntryKind::Record;
@@ -251,7 +254,8 @@ impl RecoveredState {
         self
     }
 
-    /// Returns which nodes may connect before the peer with this ID has started.
+    /// Returns the stored trio and members, which decide whether another node may connect while
+    /// this node's peer has not started yet.
     pub fn admission(&self, raft_id: NodeId) -> Admission {
         Admission {
             own: Standing {
@@ -425,7 +429,8 @@ pub enum StartError {
     Raft(String),
 }
 
-/// A damaged data directory may lack a vote of this node, so it must not be used again.
+/// The advice for a damaged data directory. The directory may have lost a vote of this node, so it
+/// must not be used again.
 const REJOIN: &str =
     "the disk lost or changed data: move the data directory away and run `tanist node init`";
 

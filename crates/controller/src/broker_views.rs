@@ -71,13 +71,14 @@ fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
 fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let outage = snapshot.outage(broker.id);
 
-    // An outage stays open until the failback, so a lag can be much younger, and have another cause.
+    // A broker's outage stays open until the failback. If the broker has recovered meanwhile, a lag
+    // in the metadata log is new, and need not come from the disk that had stalled.
     let has_recovered = outage
         .is_some_and(|outage| matches!(outage.phase, Phase::Recovering | Phase::LeadsCanary(_)));
     let lags = broker.state == BrokerState::Active && broker.is_lagging();
 
-    // It responds and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
-    // off from the controllers, Kafka would have fenced it by now.
+    // The disk hangs if the broker stays active, but has stored no Kafka metadata for this long. If
+    // it were only cut off from the controllers, Kafka would have fenced it by now.
     let lasts = outage
         .map(|outage| snapshot.taken_at.since(outage.failed_at))
         .unwrap_or_default();
@@ -96,8 +97,8 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     }
 }
 
-/// Returns for how long a broker has fetched no metadata record, according to the node that has seen
-/// most.
+/// Returns for how long a broker has fetched no metadata record. If the nodes report different
+/// times, returns the longest.
 pub(super) fn stalled_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
     snapshot
         .reports

@@ -15,8 +15,11 @@ use lost_replicas::LostReplicas;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::change::request::ChangeRequest;
 
-/// Gives the changes their turn in a round of decisions. `found` are the brokers with a finding.
-/// Returns a change that Tanist itself requests, which takes the same path as a person's.
+/// Advances the running changes, the promotions and the rolling restart, once per decision round.
+/// `found` has the brokers with a finding.
+///
+/// Returns a change that Tanist itself wants to request. That request then takes the same path as a
+/// person's.
 pub(super) fn advance_changes(
     round: &mut DecisionContext<'_, '_>,
     lost_replicas: &mut LostReplicas,

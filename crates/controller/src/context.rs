@@ -1,5 +1,5 @@
-//! What every phase of a step can use: the time, the settings, the state, the observations and the
-//! list of effects.
+//! What all phases of one `Controller::step` can use: the time, the settings, the state, the
+//! observations and the list of effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ pub struct ControllerOptions {
     pub replicas_min: u32,
     /// The listener through which this node observes the brokers.
     pub listener: Listener,
-    /// Brokers on the same host as this node. It does not vote on them.
+    /// Brokers on the same host as this node. The node does not vote on whether they have failed.
     pub colocated_brokers: BTreeSet<BrokerId>,
     pub llm_review: LlmReview,
     /// `isolate.after`, if this node has an `isolate.command`.
@@ -63,12 +63,14 @@ pub struct ControllerOptions {
     pub pause_file: PauseFile,
 }
 
-/// What every phase of a step can read, and the effects that it adds to.
+/// The data that all phases of one `Controller::step` can read, and the list to which they add
+/// their effects.
 pub(super) struct StepContext<'a> {
     pub(super) now: Now,
     /// Log time at `now`. On a node that does not lead, the time of the newest audit record.
     pub(super) log_time: LogTime,
-    /// With the policy that applies now.
+    /// The node's options, with the policy that applies now. It includes the settings that people
+    /// have changed at run time.
     pub(super) options: &'a ControllerOptions,
     /// The policy in this node's settings file.
     pub(super) file_policy: &'a Policy,
@@ -157,7 +159,8 @@ impl StepContext<'_> {
     fn isolation_limits(&self) -> Option<IsolationLimits> {
         let after = self.options.isolate_after?;
 
-        // A broker that is also a controller has the same ID in both roles.
+        // A broker may be isolated only if Kafka's controllers keep their majority without it. A
+        // broker that is also a controller has the same ID in both roles.
         let readings = self.observations.tracker.readings();
         let dispensable = readings
             .metadata()
@@ -170,7 +173,8 @@ impl StepContext<'_> {
     }
 }
 
-/// Returns why Tanist sends nothing to Kafka for any change.
+/// Returns why no change may send anything to Kafka now: Tanist is paused, or in mode `observe`.
+/// `None` if changes may run.
 pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
     if context.options.policy.mode == Mode::Observe {
         return Some(ChangeWait::ObserveOnly);
@@ -182,7 +186,8 @@ pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
 }
 
 impl StepContext<'_> {
-    /// Makes a plan in the controller itself. This is only for requests that need no search.
+    /// Plans a request at once, on the controller's own thread. Use this only for requests that
+    /// need no long search, unlike a rebalance.
     pub(super) fn plan_now(&mut self, request: &ChangeRequest) -> NewPlan {
         let work = self.planned_work(Some(request));
         let state = self.state;
@@ -199,7 +204,8 @@ impl StepContext<'_> {
         .map(Arc::new)
     }
 
-    /// Returns what plans must spare. The nodes' votes are added only if the request needs them.
+    /// Returns the circumstances that plans must respect, such as brokers in maintenance. Facts
+    /// that need a snapshot of the nodes' reports are added only for a recovery or a demotion.
     fn planned_work(&mut self, request: Option<&ChangeRequest>) -> PlannedWork {
         let mut work = self.state.planned_work(self.log_time, self.metadata());
         match request {
@@ -218,7 +224,8 @@ impl StepContext<'_> {
         work
     }
 
-    /// Orders a plan. The request comes back with it.
+    /// Asks the driver to make a plan on another thread. The result arrives as `Event::Planned`,
+    /// together with the request.
     pub(super) fn order_plan(
         &mut self,
         sender: RequestSender,

@@ -34,7 +34,8 @@ pub use tanist_kafka_operations::ReadBackResult;
 pub use tanist_model::audit::record::PauseFile;
 pub use tanist_model::basics::node_role::NodeRole;
 
-/// Kafka's policies for topics can respond with any text.
+/// Kafka's error messages are cut to this length, because a topic policy on the brokers can respond
+/// with any text.
 const KAFKA_MESSAGE_CHARS_MAX: usize = 500;
 
 /// An event for the controller.
@@ -48,7 +49,7 @@ pub enum Event {
     Reported { from: NodeId, report: PeerReport },
     /// This node's role in the trio has changed.
     Role(NodeRole),
-    /// The audit record that the next committed entry completes. See
+    /// A large audit record that is already decoded. The next committed entry is its last part. See
     /// [`Controller::large_record`](super::Controller).
     Decoded(Box<AuditRecord>),
     /// An entry of the Raft log is committed: an audit record, or a part of a large one. Entries
@@ -93,13 +94,15 @@ pub enum Event {
     AuditReport(Box<AuditReport>),
     /// The problems of this node with authentication to Kafka have changed.
     AuthenticationProblems(AuthenticationProblems),
-    /// The data directory of each Raft voter. Only the audit log needs it.
+    /// The ID of each Raft voter's data directory. It is only needed for the audit log.
     MemberStores(BTreeMap<NodeId, String>),
     /// The number of voters in Raft. A new or recovered trio begins with one.
     RaftVoters(usize),
-    /// The named node runs with the data of another trio. Each attempt to connect repeats this.
+    /// The named node runs with the data of another trio. This event repeats each time that node
+    /// tries to connect.
     OtherTrio(NodeId),
-    /// This node has refused a second node with this name. Each attempt to connect repeats this.
+    /// This node has refused a connection from a second node with this name. The event repeats each
+    /// time that node tries to connect.
     DuplicateNode(NodeId),
     /// Another node stops, because its Raft log contradicts that of the trio leader.
     PeerFaulted { from: NodeId, reason: String },
@@ -124,10 +127,11 @@ impl From<FinishedJob> for Event {
     }
 }
 
-/// What an event has changed. Each variant includes the ones before it.
+/// What an event has changed, which decides which phases of the controller must run. Each variant
+/// includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Changed {
-    /// Nothing that a phase waits for.
+    /// Nothing that any phase of the controller waits for.
     Nothing,
     /// Something that the running plan, an operator or a new trio leader waits for.
     RunningPlan,
@@ -140,41 +144,44 @@ pub(super) enum Changed {
 /// What a node regularly sends to the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerReport {
-    /// Its view of the brokers.
+    /// The sender's view of the brokers.
     pub report: Report,
-    /// How long ago Kafka's active controller responded on the path that changes take.
+    /// How long ago Kafka's active controller last responded to the sender, on the path that
+    /// requests to change Kafka take.
     #[serde(default, with = "OptionalMillis", rename = "controller_ok_ago_ms")]
     pub controller_ok_ago: Option<Duration>,
-    /// Whether Kafka refuses its changes.
+    /// Whether Kafka denies the sender the permission to make changes.
     #[serde(default)]
     pub changes_denied: ChangesDenied,
-    /// Its problems with authentication to Kafka.
+    /// The sender's problems with authentication to Kafka.
     #[serde(default)]
     pub authentication_problems: AuthenticationProblems,
     pub pause_file: PauseFile,
-    /// What the trio leader should record about it.
+    /// Facts about the sender that the trio leader should write to the audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrecorded: Option<Box<Unrecorded>>,
-    /// Its newest audit record. A comparison shows whether records were removed.
+    /// The index and the hash of the sender's newest audit record. Comparing them between nodes
+    /// shows whether records were removed.
     pub head: ChainHead,
-    /// The digest of its own policy. Only the trio leader's policy applies.
+    /// The digest of the sender's policy. Only the trio leader's policy applies.
     pub policy: Digest,
-    /// Whether its audit log is being rebuilt, and no audit record says so yet.
+    /// Whether the sender's audit log is being rebuilt, and no audit record says so yet.
     pub history_rebuilt: bool,
-    /// Whether it leads the trio and can commit audit records. Only alerts depend on this.
+    /// Whether the sender leads the trio and can commit audit records. Only alerts depend on this.
     #[serde(default)]
     pub leads: bool,
     #[serde(default)]
     pub audit: Box<AuditReport>,
 }
 
-/// What a node repeats in its reports until the replicated state shows it.
+/// Facts about a node that the trio leader should record. The node repeats them in its reports
+/// until the replicated state shows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unrecorded {
     pub version: Option<NodeVersion>,
     pub settings: Option<NodeSettings>,
     pub refusals: Option<RefusalBatch>,
-    /// Its fast failovers that Kafka has responded after their step had ended.
+    /// The node's fast failover requests to which Kafka responded only after their step had ended.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub late_responses: BTreeSet<OpenRequest>,
 }
@@ -188,7 +195,7 @@ pub struct AuditReport {
     pub is_behind: bool,
     /// The audit records that the node lacks, or that have expired by its own settings and clock.
     pub proposed_gap: Option<AuditGap>,
-    /// What is wrong with its own copy or that of another node, as full sentences.
+    /// What is wrong with the audit log of this node or of another one, as full sentences.
     pub problems: Vec<String>,
 }
 
@@ -211,7 +218,8 @@ pub enum PeerMessage {
         ticket: u64,
         answer: Box<OperatorResponse>,
     },
-    /// Which alerts the sender knows, and what their receivers know.
+    /// The alerts that the sending node knows, and what has been delivered to the receivers of
+    /// alerts.
     SentAlerts(SentAlerts),
     /// The sender stops for this reason, and will not start again with its data directory.
     Faulted(String),
@@ -231,7 +239,8 @@ pub struct StepResult {
     pub message: Option<String>,
     /// Kafka's own words, if it refused the step.
     pub kafka_message: Option<String>,
-    /// The request of a fast failover, if it can still change Kafka.
+    /// The request of a fast failover, if it can still make Kafka remove replicas after the step
+    /// has ended.
     pub open_request: Option<OpenRequest>,
 }
 
@@ -291,7 +300,8 @@ pub enum Effect {
     Apply {
         operation: OperationId,
         step: Box<Step>,
-        /// The term in which its intent was committed. In a later term, the step is not sent.
+        /// The Raft term in which the step's intent was committed. In a later term, the step is not
+        /// sent.
         term: Term,
         /// After this time, the step is not sent.
         within: Duration,
@@ -301,12 +311,12 @@ pub enum Effect {
     ReadBack {
         operation: OperationId,
         excluded: BTreeSet<BrokerId>,
-        /// Empty means the brokers and all topics.
+        /// The topics to read. If the set is empty, the brokers and all topics are read.
         topics: BTreeSet<TopicId>,
     },
     /// Transfer the trio leadership.
     TransferLeadership { to: NodeId },
-    /// Ask the language model for a review. It learns only the brief.
+    /// Ask the language model for a review. The model sees nothing but `brief`.
     RequestReview {
         incident: IncidentId,
         plan: PlanDigest,
@@ -326,24 +336,25 @@ pub enum Effect {
     Warn(String),
     /// Log an error that only a bug in Tanist can cause. It fails a simulation.
     ReportBug(String),
-    /// End the process for this reason, and do nothing else before.
+    /// End the process for this reason, without carrying out any other effect first.
     Stop(String),
 }
 
 /// A committed audit record with its place in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedRecord {
-    /// The Raft index of the entry that completed it.
+    /// The index of the Raft entry that holds the audit record, or the last part of a large one.
     pub raft_index: RaftIndex,
-    /// Its index and hash.
+    /// The record's index and hash in the audit log.
     pub head: ChainHead,
-    /// Its canonical bytes.
+    /// The record's canonical encoding.
     pub bytes: Vec<u8>,
     pub record: AuditRecord,
 }
 
 impl Effect {
-    /// Returns the effect that answers a request, unless Tanist has made it itself.
+    /// Returns the effect that answers an operator's request. `None` if Tanist itself has made the
+    /// request.
     pub(super) fn answer(sender: RequestSender, answer: OperatorResponse) -> Option<Self> {
         match sender {
             RequestSender::Operator { ticket } => Some(Self::Answer {

@@ -11,27 +11,28 @@ use tanist_model::audit::record::{Body, TrioLeaderFitness, UnfitToLead};
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 
-/// How long a trio leader may be unhealthy while another node is healthy. After a short overload,
-/// the health score falls from 8 to below 4 in 5 s.
+/// How long the trio leader may be unhealthy, while another node is healthy, before it hands its
+/// leadership over. After a short overload, the health score falls from 8 to below 4 in 5 s.
 ///
 /// The time does not count while all nodes are unhealthy, as they are while most brokers are down.
 /// When a broker returns, one node notices it first, and seems fitter for a moment. A transfer
-/// would then come at the worst time: that broker may now pass on a failover that it has held, and
-/// the next trio leader is slower to cancel it and never gets its response.
+/// would then come at the worst time. The returning broker may now forward an old failover request
+/// to Kafka's controller. A new trio leader would be slower to cancel that request, and would never
+/// get its response.
 const UNHEALTHY_TRIO_LEADER_GRACE: Duration = Duration::from_secs(6);
 
-/// How long the trio leader waits for its own response when brokers forward requests again: two
-/// readings. Another node often gets the first response, and a transfer would delay the failover
-/// that waits.
+/// How long the trio leader waits before a transfer if no node reached Kafka's controller, and
+/// another node now does. That is the time of two readings. Another node often just gets the first
+/// response, and a transfer would delay a waiting failover.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
-/// When the trio leader tries again if no node took over.
+/// How long the trio leader waits before it tries another transfer, if no node has taken over.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The trio leader's attempts to transfer its leadership.
 #[derive(Debug, Default)]
 pub(super) struct LeadershipTransfer {
-    /// Since when this node has been unfit and another one fit.
+    /// Since when this node has been unfit to lead the trio while another node was fit.
     unfit_since: Option<Timestamp>,
     /// Whether all nodes were unfit at some time since this one lost Kafka's controller.
     were_all_unfit: bool,
@@ -64,8 +65,8 @@ impl LeadershipTransfer {
         };
 
         let unfit_since = *self.unfit_since.get_or_insert(now);
-        // If only this node has lost the controller, it needs no grace: eight readings have failed
-        // by now.
+        // If only this node has lost Kafka's controller, hand over at once, because eight readings
+        // have already failed.
         let grace = if why == UnfitToLead::Unhealthy {
             UNHEALTHY_TRIO_LEADER_GRACE
         } else if self.were_all_unfit {

@@ -1,5 +1,6 @@
-//! What a node asks the trio leader to record about it. The node repeats it in each report until
-//! the replicated state shows it, so that neither a lost message nor a new trio leader loses it.
+//! The facts that a node asks the trio leader to record about it, such as its version and its
+//! settings. The node repeats them in each report until the replicated state shows them. So they
+//! survive a lost message and a change of the trio leader.
 
 use std::collections::BTreeSet;
 
@@ -12,21 +13,22 @@ use tanist_model::operator::access::{RefusalBatch, Refusals};
 use tanist_model::settings::node::NodeSettings;
 use tanist_text::render::audit::access::settings_difference;
 
-/// What this node wants to see in the audit log.
+/// The facts about this node that should appear in the audit log.
 #[derive(Debug, Default)]
 pub(super) struct NodeRecords {
     /// `None` in simulated nodes, which all run the same build.
     pub(super) version: Option<NodeVersion>,
     /// `None` in simulated nodes, which have no settings file.
     pub(super) settings: Option<NodeSettings>,
-    /// The refusals for the next batch. A reported batch never changes, because the trio leader may
-    /// already be recording it.
+    /// The refused requests that are collected for the next batch. They are not added to a batch
+    /// that is already reported, because the trio leader may be recording that one.
     pub(super) refusals: Refusals,
     reported: Unrecorded,
 }
 
 impl NodeRecords {
-    /// Drops what is recorded by now, and begins to report what has waited.
+    /// Stops reporting the facts that the replicated state now shows, and begins to report new
+    /// ones.
     pub(super) fn update(&mut self, me: NodeId, state: &State, wall_ms: u64) {
         self.reported.version = self
             .version
@@ -59,16 +61,20 @@ impl NodeRecords {
         &self.reported.late_responses
     }
 
-    /// Only the sender of a request gets its response, and it may no longer lead by then.
+    /// Notes that Kafka has responded to a fast failover's request after its step had ended. Only
+    /// the node that sent the request gets the response. That node may no longer be the trio
+    /// leader, so it passes the news on in its reports.
     pub(super) fn note_late_response(&mut self, request: OpenRequest, state: &State) {
         self.reported.late_responses.insert(request);
         self.drop_recorded_responses(state);
     }
 
-    /// Drops the responses to requests that are no longer open. Call it after each audit record:
-    /// the next failover can have an equal request, which an old response must not end.
+    /// Forgets the late responses to fast failover requests that are no longer open. Call this
+    /// after each audit record, because the next failover can send an equal request, and an old
+    /// response must not close that one.
     pub(super) fn drop_recorded_responses(&mut self, state: &State) {
-        // The state lists a request only after the outcome of its plan.
+        // Keep all responses while a plan runs, because the state lists a request as open only
+        // after the outcome of its plan.
         if !state.intents.is_empty() {
             return;
         }
@@ -94,7 +100,7 @@ impl NodeRecords {
         self.reported.refusals.is_some() || self.refusals.total() > 0
     }
 
-    /// Returns `None` if everything is recorded.
+    /// Returns the facts that the trio leader still has to record, or `None` if there are none.
     pub(super) fn unrecorded(&self) -> Option<Box<Unrecorded>> {
         (self.reported != Unrecorded::default()).then(|| Box::new(self.reported.clone()))
     }
@@ -136,7 +142,8 @@ pub(super) fn uncommitted_records(node: NodeId, reported: &Unrecorded, state: &S
     records
 }
 
-/// Compares for equality only, because a wall clock can go back.
+/// Returns whether the node's batch of refused requests that ends at this time is recorded. The
+/// times must be equal, and are not compared by order, because a wall clock can go back.
 fn is_recorded(node: NodeId, until_wall_ms: u64, state: &State) -> bool {
     state.refusals_until_wall_ms.get(&node) == Some(&until_wall_ms)
 }

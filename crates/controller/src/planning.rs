@@ -1,8 +1,8 @@
 //! Plans changes and makes dry runs outside of the controller.
 //!
-//! In a large cluster, the search for better places takes seconds, and the controller has to decide
-//! about failures meanwhile. So it only collects what a plan depends on. The driver runs the
-//! [`PlanningJob`] on another thread, and the result comes back as an event.
+//! In a large cluster, the search for better replica placements takes seconds, and the controller
+//! has to decide about failures meanwhile. So the controller only collects the inputs of a plan.
+//! The driver runs the [`PlanningJob`] on another thread, and the result comes back as an event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_observe::readings::Readings;
 
-/// By then, a request has become a change or was refused.
+/// How long planning is expected to take at most. By then, a request has become a change or has
+/// been refused.
 pub(super) const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Who has made a request.
@@ -29,8 +30,8 @@ pub(super) const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 pub enum RequestSender {
     /// The ticket identifies the operator's connection.
     Operator { ticket: u64 },
-    /// Tanist requests lost replicas itself. It needs no response, because it sees the result in
-    /// its state.
+    /// Tanist itself requests that a broker gets its lost replicas back. It needs no answer,
+    /// because it sees the result in its state.
     Tanist,
     /// Tanist repeats the request of this change, whose plan was out of date or has missed its goal.
     OutdatedChange(ChangeId),
@@ -40,7 +41,8 @@ pub enum RequestSender {
 pub(super) fn own_request(request: ChangeRequest, head: RecordIndex) -> OperatorRequest {
     OperatorRequest {
         id: RequestId(head.0),
-        // The name grants nothing. The `RequestSender` says who asks.
+        // This name is only for display, and grants nothing. `RequestSender` tells Tanist's own
+        // requests from a person's.
         by: Person(Actor::Tanist.name().to_owned()),
         login: None,
         body: RequestBody::Change(ChangeCommand::propose(request)),
@@ -88,7 +90,7 @@ pub enum Planned {
     Answer(OperatorResponse),
 }
 
-/// The request of a [`PlanningJob`] comes back with its result.
+/// The result of a [`PlanningJob`], together with the request that it was made for.
 #[derive(Debug, Clone)]
 pub struct FinishedJob {
     pub(super) sender: RequestSender,
@@ -97,7 +99,7 @@ pub struct FinishedJob {
 }
 
 impl PlanningJob {
-    /// Returns whether the plan is only for reading.
+    /// Returns whether the request only wants to see the result, and changes nothing.
     pub fn is_preview(&self) -> bool {
         self.request.body.only_reads()
     }
@@ -125,7 +127,7 @@ impl PlanningJob {
                 } else {
                     cluster.to_text()
                 };
-                // Its serialization cannot fail. The error branch only satisfies the compiler.
+                // Serializing a snapshot cannot fail. The error branch only satisfies the compiler.
                 Planned::Answer(
                     text.map_or(OperatorResponse::OutcomeUnknown, OperatorResponse::Snapshot),
                 )

@@ -80,7 +80,7 @@ pub struct State {
     /// When the present trio leader recorded its election.
     #[serde(default)]
     pub trio_leader_elected_at: LogTime,
-    /// The newest version of an audit record so far.
+    /// The highest format version among the audit records so far.
     pub record_version: u16,
     /// The Kafka cluster that the trio watches.
     pub cluster_id: Option<ClusterId>,
@@ -92,7 +92,8 @@ pub struct State {
     pub settings: ChangedSettings,
     /// The pause that an operator requested.
     pub operator_pause: Option<OperatorPause>,
-    /// Brokers in maintenance, also those whose maintenance has ended since the last audit record.
+    /// The brokers in maintenance. An expired maintenance stays in here until the next audit record
+    /// is applied.
     pub maintenance: Maintenances,
     /// The demoted brokers, until they are promoted.
     pub demotions: Demotions,
@@ -108,35 +109,39 @@ pub struct State {
     /// The settings with which each node has last started.
     #[serde(default)]
     pub node_settings: BTreeMap<NodeId, NodeSettings>,
-    /// The end of the last recorded batch of refused requests of each node.
+    /// For each node, the wall-clock time at which its last recorded batch of refused requests
+    /// ends.
     #[serde(default)]
     pub refusals_until_wall_ms: BTreeMap<NodeId, u64>,
     /// The data directory with which each node has last joined.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub member_stores: BTreeMap<NodeId, String>,
-    /// What people are told about each outage. Decisions read `brokers` instead.
+    /// The open incidents, with the facts that people are told about each outage. Decisions read
+    /// `brokers` instead.
     pub incidents: BTreeMap<IncidentId, Incident>,
     /// Plans that wait for approval.
     pub pending_approvals: BTreeMap<PlanDigest, PendingApproval>,
     /// Plans that no longer wait for approval, oldest first.
     pub withdrawn_plans: VecDeque<WithdrawnPlan>,
-    /// Intents without an outcome.
+    /// The plans that Tanist has decided to run, and whose outcome is not recorded yet.
     pub intents: BTreeMap<PlanDigest, Intent>,
-    /// When slow commits last stopped a plan.
+    /// When a plan was last stopped because Raft commits were too slow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slow_commit_at: Option<LogTime>,
     /// The replica orders from before Tanist changed them, until they are restored.
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
     /// What Tanist remembers about brokers that have failed.
     pub brokers: BTreeMap<BrokerId, BrokerStatus>,
-    /// The last audit record of each outage that goes on, with its incident and its time.
+    /// For each ongoing interruption of writes: its incident, and the time and the content of its
+    /// last audit record.
     pub write_outages: Vec<(Option<IncidentId>, LogTime, WriteOutage)>,
     /// The active alerts by their keys.
     pub alerts: BTreeMap<String, Notification>,
-    /// The alerts that people still have about brokers whose incident is closed. If such a broker
-    /// fails again, they get no new alert.
+    /// For each broker whose incident is closed, the alert about it that has not ended yet. If the
+    /// broker fails again, that alert continues, and people get no new one.
     pub alerts_of_recovered: BTreeMap<BrokerId, IncidentId>,
-    /// What recent failbacks have deleted, also if their incidents are closed.
+    /// The Kafka records that recent failbacks have deleted. An entry stays after its incident is
+    /// closed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failback_losses: BTreeMap<IncidentId, FailbackLoss>,
     /// The nodes whose audit log was damaged, and when they rebuilt it.
@@ -147,7 +152,7 @@ pub struct State {
     /// The newest loss of audit records, and when it was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit_loss: Option<(LogTime, AuditGap)>,
-    /// The requested changes. Only the newest that have ended are kept.
+    /// The requested changes: all open ones, and the newest of those that have ended.
     pub changes: BTreeMap<ChangeId, Change>,
     /// When assistants have suggested changes, oldest first.
     pub suggested_at: VecDeque<LogTime>,
@@ -187,8 +192,9 @@ impl State {
         Ok(applied.map(|(committed, _)| committed))
     }
 
-    /// Does the same, but takes the record from `decoded` if these bytes were decoded before.
-    /// Also returns its transition if that is impossible.
+    /// Applies a committed entry like `apply`, but takes the audit record from `decoded` if its
+    /// bytes were decoded before. If the record has a broker transition that is impossible in the
+    /// broker's phase, returns that too.
     pub(super) fn apply_predecoded(
         &mut self,
         index: RaftIndex,
@@ -364,7 +370,8 @@ impl State {
             .any(|intent| self.incidents_of(intent).contains(&incident))
     }
 
-    /// Returns the incident of a plan, and those of the other brokers that it replaces.
+    /// Returns the incident of a plan, and the incidents of the other failed brokers that the plan
+    /// covers.
     fn incidents_of(&self, intent: &Intent) -> Vec<IncidentId> {
         intent
             .plan
@@ -490,8 +497,9 @@ impl State {
         let id = IncidentId(self.head.index.0);
         self.open_incident(id, record, finding);
 
-        // A part of a dropped batch can be committed before the batch that replaces it. The audit
-        // records of both belong to the first incident.
+        // The broker can already have an outage. After Raft has dropped a batch of audit records, a
+        // part of it can still be committed before the batch that replaces it. The records of both
+        // batches then belong to the first incident.
         if self.outage(finding.broker).is_none() {
             self.begin_outage(id, finding, record.at);
         }
@@ -566,11 +574,13 @@ impl State {
         self.update_incident(id, |incident| incident.inaction = why.cloned());
     }
 
-    /// Notes what a change or a failback waits for. Neither has a decision while it has no plan.
+    /// Notes what a change or a failback waits for. This needs its own path, because neither gets a
+    /// decision record while it has no plan.
     fn note_waiting(&mut self, id: Option<IncidentId>, why: &Inaction) {
         self.hold_change(id, Some(why));
 
-        // The next reason to wait also replaces an obstacle that is gone.
+        // An incident shows only reasons that are obstacles to its failback. Any later reason
+        // replaces such an obstacle, so that it is not shown after it is gone.
         self.update_incident(id, |incident| {
             let is_about_obstacle = incident
                 .inaction
@@ -720,8 +730,8 @@ impl State {
         self.forget_settled_failures();
     }
 
-    /// Returns the plan that waits for an approval and handles an incident. It can be the plan for
-    /// a whole rack.
+    /// Returns the plan that waits for an approval and covers this incident's broker. It can be a
+    /// joint plan for several brokers, such as a whole rack.
     pub(super) fn pending_plan_for(
         &self,
         id: IncidentId,
@@ -806,8 +816,8 @@ pub(super) fn new_maintenance(
     }
 }
 
-/// Returns the version of an audit record that this build may not be able to read. 0 if there is
-/// none.
+/// Reads only the format version of an audit record, which works even if this build cannot decode
+/// the rest. Returns 0 if the record has no version.
 fn version_of(record: &[u8]) -> u16 {
     #[derive(Deserialize)]
     struct Versioned {

@@ -112,7 +112,7 @@ fn worse_is_what_more_partitions_or_a_new_leader_suffer_from() {
 #[test]
 fn forecast_and_measurement_compare_all_disks() {
     let mut cluster = Cluster::parse(CLUSTER);
-    // b1 gets no new replica.
+    // b1 gets no new replica from the change.
     let dir = log_dir("/data", Some((100_000_000_000, 30_000_000_000)));
     let replica_bytes = cluster
         .metadata()

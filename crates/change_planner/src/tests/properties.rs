@@ -101,7 +101,8 @@ fn racks_in_sync(metadata: &ClusterMetadata, partition: &Partition) -> usize {
         .len()
 }
 
-/// A replica that is out of sync cannot lead, so the others keep their order.
+/// Returns whether the partition has the wanted replicas. Their order may differ only if the first
+/// wanted replica is out of sync, because it then cannot become the leader.
 fn has_replicas(partition: &Partition, wanted: &[BrokerId]) -> bool {
     let is_same = partition.replicas.len() == wanted.len()
         && wanted

@@ -34,7 +34,8 @@ struct Trial {
 }
 
 impl Trial {
-    /// b1 acknowledges this many records with b3 in its ISR. Then it is alone, and then it dies.
+    /// Builds a partition whose leader b1 acknowledges this many records while b3 is in the ISR.
+    /// Then the ISR shrinks to b1, and b1 dies.
     fn new(min_isr: u16, acknowledged: u64) -> Self {
         let active = Registration {
             rack: None,
@@ -87,7 +88,7 @@ impl Trial {
         trial
     }
 
-    /// The trial in which b2 has stopped at 1,000 records, and b3 at 5,000.
+    /// Builds the case in which the log of b2 ends at 1,000 records, and that of b3 at 5,000.
     fn with_replicas(min_isr: u16, acknowledged: u64) -> Self {
         let mut trial = Self::new(min_isr, acknowledged);
         trial.describe_replica(2, 2, 0..1_000, 1_000);
@@ -130,7 +131,8 @@ impl Trial {
         }));
     }
 
-    /// `offsets` are those of the last epoch.
+    /// Lets a broker describe its replica. `offsets` are the offsets that were written in `epoch`,
+    /// the last epoch of its log.
     fn describe_replica(
         &mut self,
         broker: i32,

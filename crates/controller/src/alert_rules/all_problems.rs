@@ -1,5 +1,5 @@
-//! Collects the problems of all families. This is a pure function of the snapshot and the
-//! replicated state.
+//! Collects the problems from all families of alerts. This is a pure function of the snapshot and
+//! the replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,11 +35,11 @@ use tanist_text::render::alerts::{
     empty_nodes_wait, no_majority, nothing_recorded, stopped_restart,
 };
 
-/// How long a rolling restart may stay stopped before that is a ticket. A person who watches it
-/// reacts sooner.
+/// How long a rolling restart may stay stopped before Tanist raises a ticket. A person who watches
+/// the restart reacts sooner.
 const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
 
-/// Returns all problems that people should know if they last.
+/// Returns all present problems. Each becomes an alert if it lasts long enough.
 pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec<AlertProblem> {
     let JudgedMetadata {
         failures,
@@ -81,7 +81,8 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec
     let outages = outages_outside_maintenance(situation);
     for (alert, incidents) in &outages {
         let affected = affected.get(alert).map(Vec::as_slice).unwrap_or_default();
-        // The alert about authentication says what to do.
+        // Raise no alert for an outage that only consists of failed authentications. The alert
+        // about authentication covers it, and says what to do.
         if affected.is_empty()
             && incidents
                 .iter()
@@ -105,7 +106,8 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec
 
     add_those_that_need_all_replicas(&mut unexplained, unhealthy, situation);
 
-    // If a partition has lost replicas, the settings of its topic are not the reason.
+    // A partition that has lost replicas gets an alert about that loss. Leave it out of the alert
+    // about partitions without a spare replica, which would blame the topic's settings.
     let lost_by_broker = state.lost_replicas(&snapshot.metadata);
     unexplained.retain(|one| !lost_replicas.contains(&one.id));
     unexplained.retain(|one| !lost_by_broker.values().any(|lost| lost.contains(&one.id)));
@@ -124,7 +126,8 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedMetadata) -> Vec
     problems.extend(slow_broker_problem(situation));
     problems.extend(tanist_problems(situation));
 
-    // If clients cannot connect either, that alert contains the reasons.
+    // If clients probably cannot connect either, the alert about that already names the
+    // authentication failures. So leave out Tanist's own alert about them.
     let refusal = refused_authentication_problem(situation);
     let concerns_clients = connections.is_some() || refusal.is_some();
     problems.extend(
@@ -227,7 +230,8 @@ fn no_majority_problem(situation: Situation<'_>, reachable: &BTreeSet<NodeId>) -
     AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER)
 }
 
-/// The health of the newest metadata. It stays valid until the metadata or the failures change.
+/// The unhealthy partitions that were found in the newest metadata. This result is reused until the
+/// metadata or the failures change.
 #[derive(Debug)]
 pub(super) struct JudgedMetadata {
     pub(super) metadata: Arc<ClusterMetadata>,

@@ -46,28 +46,33 @@ use tanist_text::render::alerts::{
     recovered, slow_brokers,
 };
 
-/// A failover by Tanist takes less than this.
+/// A failover by Tanist takes less than this. Partitions that stay without a leader for longer page
+/// a person.
 const FAILOVER_TIME: Duration = Duration::from_secs(2);
 
 /// How long a broker that was shut down may leave partitions without a leader before somebody is
 /// paged. A planned restart takes less.
 const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 
-/// How often a broker may fail within a day before that is a ticket, even if it returns each time.
+/// How often a broker may fail within a day before Tanist raises a ticket, even if the broker
+/// returns each time.
 const FAILURES_MAX: usize = 2;
 
-/// How long brokers may respond or replicate slowly. A burst of requests ends sooner.
+/// How long brokers may respond or replicate slowly before Tanist raises a ticket. A burst of
+/// requests ends sooner.
 const SLOW_MAX: Duration = Duration::from_mins(1);
 
-/// The sessions of clients can end before a node reauthenticates. Writes that have stopped even
-/// earlier have another reason.
+/// If a broker refuses Tanist's credentials, and writes to it have stopped within this time, Tanist
+/// assumes that its clients are refused too. Their sessions can end minutes before a node has to
+/// authenticate again. Writes that stopped even earlier have another reason.
 const REFUSAL_NOTICED_WITHIN: Duration = Duration::from_mins(5);
 
-/// How long a reassignment may wait for a broker that is down.
+/// How long a reassignment may wait for a broker that is down before Tanist raises a ticket.
 const STUCK_MAX: Duration = Duration::from_secs(40);
 
-/// How many stable periods a failback may wait. One is normal, and a second one means that the
-/// broker failed again for a moment.
+/// How long a failback may wait before Tanist raises a ticket, in multiples of
+/// `act.failback_after`. One such period is normal, and a second one means that the broker failed
+/// again for a moment.
 const FAILBACK_PERIODS_MAX: u32 = 3;
 
 /// Describes brokers whose incidents have ended. Their alerts end soon.
@@ -95,9 +100,9 @@ pub(super) fn recovered_problems(
         .collect()
 }
 
-/// Describes failures that began together. `unhealthy` are those of `all_unhealthy` that this alert
-/// covers. `without_leaders` are the brokers with outdated replicas of partitions that have no
-/// leader.
+/// Describes the outage of brokers that failed together. `unhealthy` has the partitions that this
+/// alert covers, and `all_unhealthy` those of the whole cluster. `without_leaders` has the brokers
+/// with an outdated replica of a partition that has no leader.
 pub(super) fn outage_problem(
     situation: Situation<'_>,
     alert: IncidentId,
@@ -116,7 +121,8 @@ pub(super) fn outage_problem(
         .map(|(id, incident)| failed_broker(*id, incident, situation))
         .collect();
     for failed in &mut brokers {
-        // The brokers that had taken over have failed since.
+        // Do not report a successful failover if the brokers that took over have failed since, so
+        // that partitions have no leader or need this broker's data.
         if matches!(failed.response, Response::FailedOver { .. })
             && (without_leaders.contains(&failed.broker) || failed.data != BrokerData::Replicated)
         {
@@ -150,7 +156,8 @@ pub(super) fn outage_problem(
         levels.push((AlertLevel::Page, PERSISTENT_AFTER));
     }
 
-    // What is over does not make a new failure older.
+    // Date the alert by the brokers that are still down. A failure that is over must not make a new
+    // one look older.
     let since_wall_ms = incidents
         .iter()
         .zip(&brokers)
@@ -174,7 +181,8 @@ pub(super) fn outage_problem(
     };
     AlertProblem {
         key: alert.to_string(),
-        // The key outlasts its incident, so that a broker that keeps failing has one alert.
+        // Name the oldest open incident, and not `alert`. The alert's key outlasts the incident
+        // that it was named after, so that a broker that keeps failing has a single alert.
         incident: incidents.iter().map(|(id, _)| *id).min(),
         text: outage(&report),
         since_wall_ms,
@@ -182,8 +190,9 @@ pub(super) fn outage_problem(
     }
 }
 
-/// Returns the throttle for which the failover of the partitions in `held` waits, or else the one
-/// that keeps partitions from accepting writes.
+/// Returns the replication throttle that the alert advises to lift. If failovers wait because of a
+/// throttle (`held` has their partitions), it is that throttle. Otherwise it is one that keeps
+/// partitions from accepting writes.
 fn throttle_to_lift(
     brokers: &[FailedBroker],
     held: &PartitionSet,
@@ -197,8 +206,8 @@ fn throttle_to_lift(
         return throttle_after_election(throttles, metadata, |id, _, _| held.contains(id));
     }
 
-    // A throttle can be all that is wrong with these brokers, although another alert covers their
-    // partitions.
+    // Also check the partitions of leaders whose followers do not keep up, even if another alert
+    // covers those partitions. A throttle can be the only thing that is wrong with such a leader.
     let is_stuck = |broker: BrokerId| {
         brokers.iter().any(|failed| {
             failed.broker == broker
@@ -213,8 +222,8 @@ fn throttle_to_lift(
     throttle_in_outage(throttles, metadata, unhealthy.iter().copied().chain(led))
 }
 
-/// Returns the drains that help in an outage: those of its own brokers, and those of brokers that
-/// failed earlier and keep its partitions from accepting writes.
+/// Returns the drains that an outage's alert suggests. A dead broker is suggested if it belongs to
+/// this outage, or if it failed earlier and this outage's partitions refuse writes without it.
 fn drain_offers(
     brokers: &[FailedBroker],
     unhealthy: &[&UnhealthyPartition],
@@ -239,8 +248,11 @@ fn drain_offers(
     offers
 }
 
-/// Returns `None` if the broker has no replicas, or if Kafka could not move them now. A whole plan
-/// would take too long for an alert, so the planner may still refuse, for example for full disks.
+/// Describes the drain that an alert suggests for a dead broker. Returns `None` if the broker has
+/// no replicas, or if Kafka could not move them now.
+///
+/// Making a whole plan would take too long for an alert. So the planner may still refuse the drain,
+/// for example because of full disks.
 fn drain_offer(
     broker: BrokerId,
     metadata: &ClusterMetadata,
@@ -296,7 +308,8 @@ fn failed_broker<'a>(
     let keeps_pausing = health.keeps_pausing();
     let found = health.finding.as_ref();
 
-    // Tanist waits until the broker is stable, but people should know at once that it responds.
+    // The alert says at once that a stopped broker responds again, although Tanist waits with the
+    // failback until the broker is stable.
     let has_returned = cause.has_stopped()
         && (health.responds()
             || found.is_some_and(|finding| is_still_back(finding, snapshot, policy)));
@@ -305,8 +318,9 @@ fn failed_broker<'a>(
         .has_lost_followers
         .then(|| unreplicated_records(broker, situation));
 
-    // What is not known must not count as repaired. A canary partition that has failed after a
-    // crash has a text of its own.
+    // A suspected broker shows its failure only while it leads, so it does not count as repaired
+    // just because it has no finding. The exception is a broker that had stopped and whose canary
+    // partition has failed: the alert has a separate text for that.
     let status = state.brokers.get(&broker);
     let has_only_failed_canary =
         !cause.is_gray() && status.is_some_and(|status| status.repair.failed_canary.is_some());
@@ -320,7 +334,8 @@ fn failed_broker<'a>(
     let lasting = found.filter(|finding| !has_returned || can_last_while_responding(finding.kind));
     let recovery = match lasting {
         _ if snapshot.reaches_other_cluster() => Recovery::Down,
-        // If it has paused again, it will respond soon.
+        // A broker that keeps pausing will respond again soon. So it counts as down only if this
+        // pause lasts long enough for Kafka to fence it.
         Some(finding) if !keeps_pausing || finding.unreachable_for > FENCED_WITHIN => {
             Recovery::Down
         }
@@ -410,7 +425,8 @@ fn approval_deadline_wall_ms(
         return None;
     };
 
-    // A later plan is for partitions that have stopped at another time.
+    // The deadline counts from the start of the incident, so it applies only to the first plan. A
+    // later plan is for partitions whose writes have stopped at another time.
     let is_first_plan = !situation.state.outage(broker)?.has_had_plan();
     let drops_followers = kind.lacks_followers() || kind == FindingKind::DiskStalled;
     let lag_time_max_ms = millis(situation.readings.replica_lag_time_max());
@@ -418,8 +434,9 @@ fn approval_deadline_wall_ms(
         .then_some(incident.began_wall_ms.saturating_add(lag_time_max_ms))
 }
 
-/// Returns whether a broker has recovered, and neither a node nor Kafka sees a new failure. Late
-/// responses or missing votes are enough to bring back the finding of its old one.
+/// Returns whether a broker that has returned is still working although it has a finding: no node
+/// fails to reach it, and Kafka lists it as active. Late responses or missing votes alone can bring
+/// back the finding of its old failure.
 fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     let has_recovered = snapshot
         .outage(finding.broker)
@@ -433,8 +450,9 @@ fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> boo
     has_recovered && !is_any_probe_failing && snapshot.metadata.is_active(finding.broker)
 }
 
-/// Like `BrokerHealth::responds`, but nodes that abstain count too. An overloaded node can miss a
-/// response, but does not invent one.
+/// Returns whether a majority of the nodes gets responses from the broker. Unlike in
+/// `BrokerHealth::responds`, nodes that abstain from voting count too: an overloaded node can miss
+/// a response, but does not invent one.
 pub(super) fn responds_to_most_nodes(
     broker: BrokerId,
     snapshot: &Snapshot,
@@ -456,8 +474,9 @@ pub(super) fn responds_to_most_nodes(
     responded > snapshot.voters.len() / 2
 }
 
-/// Returns whether the broker of an incident has stopped fetching, and has not caught up since. Its
-/// finding ends earlier, as soon as fewer than two leaders wait for it.
+/// Returns whether a broker has an incident as a slow follower, and is not back in all its ISRs
+/// yet. The `SlowFollower` finding cannot tell that, because it ends as soon as fewer than two
+/// leaders wait for the broker.
 pub(super) fn is_still_slow_follower(broker: BrokerId, snapshot: &Snapshot) -> bool {
     snapshot
         .outage(broker)
@@ -474,10 +493,10 @@ fn can_last_while_responding(kind: FindingKind) -> bool {
         )
 }
 
-/// Returns whether a broker's disks may be needed.
+/// Returns whether a failed broker's disks may hold records that no working broker has.
 ///
-/// If the last broker dies, no metadata shows it any more. So a replica counts only if its broker
-/// responds.
+/// A replica on another broker counts only if that broker responds. The ISR alone is not enough,
+/// because if the last broker dies, no new metadata shows its failure.
 fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) -> BrokerData {
     let metadata = &snapshot.metadata;
     let working: BTreeSet<BrokerId> = metadata
@@ -505,8 +524,8 @@ fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) ->
     data
 }
 
-/// Returns how many records no other replica has, at least, in the partitions that a broker leads
-/// alone.
+/// Returns a lower bound for the number of records that only this broker has, in the partitions
+/// where it is the leader and the only in-sync replica.
 fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
     let mut records: u64 = 0;
     for (id, partition) in led_alone(leader, &situation.snapshot.metadata) {
@@ -529,7 +548,8 @@ fn log_end_offset(readings: &Readings, broker: BrokerId, id: &PartitionId) -> Op
     Some(readings.log_end_offsets.get(&broker)?.get(id)?.0.offset.0)
 }
 
-/// Returns who leads the partitions that each of these brokers led before its failover.
+/// Returns, for each failed broker, the brokers that now lead the partitions that it led before its
+/// failover.
 fn successors(
     brokers: &[FailedBroker],
     situation: Situation<'_>,
@@ -586,7 +606,8 @@ fn move_waits_for(
         && !partition.isr.contains(&broker)
 }
 
-/// Returns what Tanist does about one broker. What needs a person comes first.
+/// Returns what the alert says about Tanist's response to one broker's failure. If several things
+/// apply, one that needs a person wins.
 fn response<'a>(
     id: IncidentId,
     incident: &'a Incident,
@@ -647,20 +668,22 @@ fn response<'a>(
         return Response::DoesNotAct(why);
     }
 
-    // While the broker has a new failure, people need to read what Tanist does about that.
+    // Report a failed canary partition only if the broker has no finding. During a new failure,
+    // people need to read what Tanist does about that failure.
     let has_finding = situation.health.of(broker).finding.is_some();
     if !has_finding && status.is_some_and(|status| status.repair.failed_canary.is_some()) {
         return Response::FailbackFailed;
     }
 
-    // Once the broker is back, only a failback that has just failed matters. Every later decision
-    // sets `inaction`.
+    // Report a failed plan while the broker is down. Once it is back, report it only if it is the
+    // newest decision, such as a failback that has just failed. Any later decision sets `inaction`.
     if incident.has_plan_failed && (is_down || incident.inaction.is_none()) {
         return Response::PlanFailed;
     }
 
-    // If partitions have lost replicas, the failback waits for those, and they have an alert of
-    // their own. It also waits for open requests and for a leader, and so would an undo.
+    // Announce a failback only if it could run. It cannot while requests to Kafka are still open or
+    // a partition has no leader, and neither could an undo. It also waits for lost replicas, which
+    // have an alert of their own.
     if !is_down
         && !has_open_requests
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
@@ -685,8 +708,9 @@ fn response<'a>(
     }
 }
 
-/// Returns a lower bound of a count that grows. It follows `current` only at each power of ten,
-/// because each new text of an alert is an audit record and a notification.
+/// Returns the number of missing records that an alert shows. As `current` grows, the result stays
+/// at `recorded` and rises only at each power of ten, because each new text of an alert causes an
+/// audit record and a notification.
 fn steady_count(recorded: u64, current: u64) -> u64 {
     let Some(digits) = current.checked_ilog10() else {
         return 0;
@@ -694,7 +718,8 @@ fn steady_count(recorded: u64, current: u64) -> u64 {
     recorded.clamp(10_u64.pow(digits), current)
 }
 
-/// A follower that does not fetch for another cause has an alert of its own.
+/// Returns whether a plan is held back because followers are throttled or may lack records. A
+/// follower that does not fetch for any other reason has an alert of its own.
 fn waits_for_throttle_or_missing_records(why: &Inaction) -> bool {
     why.blocking_followers().is_some_and(|followers| {
         followers.cause == ElectionObstacle::Throttle || followers.may_lack_records()
@@ -710,7 +735,8 @@ fn is_rejected_failback(why: &Inaction) -> bool {
         .any(|objection| matches!(objection, Objection::Rejected(_, Purpose::Failback)))
 }
 
-/// Returns when people must know what Tanist does about a broker.
+/// Returns the alert level that Tanist's response to a broker's failure calls for, and the delay
+/// before that level applies. `None` if the response needs no alert.
 fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
     Some(match response {
         Response::AwaitsApproval(plan, _)
@@ -736,8 +762,8 @@ fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, 
     })
 }
 
-/// Returns whether the guard holds back a plan for a broker that is back. Missing votes on its
-/// failure do not count, because it needs no failover.
+/// Returns whether the guard holds back a plan for a broker that has returned. It is ignored if too
+/// few nodes see a failure, because such a broker needs no failover.
 fn holds_back_plan(why: &Inaction) -> bool {
     let Inaction::Held(objections) = why else {
         return false;
@@ -746,8 +772,9 @@ fn holds_back_plan(why: &Inaction) -> bool {
     !matches!(objections.as_slice(), [Objection::NoMajority { .. }])
 }
 
-/// Returns whether a broker leads partitions although its clients may be cut off. No reading shows
-/// that they refuse writes.
+/// Returns whether a broker leads partitions although it closes the connections of most nodes
+/// early. Its clients are then probably cut off too, but no reading shows that its partitions
+/// refuse writes.
 fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
     // Nodes that have never reached the broker cannot judge it, but clients meet the same error.
     let closed_early = snapshot
@@ -781,7 +808,8 @@ fn outage_levels(
         .iter()
         .any(|failed| failed.recovery == Recovery::Down);
     for failed in brokers {
-        // A failback may wait for the replicas of the broker that is down.
+        // While one of the brokers is down, raise no ticket for another broker's late failback.
+        // That failback may be waiting for the replicas of the broker that is down.
         if !(is_any_down && matches!(failed.response, Response::WillFailBack { .. })) {
             levels.extend(response_level(failed.response, state));
         }
@@ -813,7 +841,8 @@ fn outage_levels(
             levels.push((AlertLevel::Information, REPORTED_AFTER));
         }
 
-        // Nothing restarts such a broker by itself, because it looks healthy to all other tools.
+        // A gray failure gets a ticket early. Nothing restarts such a broker by itself, because it
+        // looks healthy to all other tools.
         if brokers
             .iter()
             .any(|broker| broker.kind.is_gray() && broker.recovery == Recovery::Down)
@@ -840,7 +869,8 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, OUT_OF_SYNC_MAX));
     }
 
-    // After its alert has ended, another failure may be the reason why a replica leaves the ISR.
+    // Keep an existing alert open while the broker catches up, but do not begin a new one. After
+    // the alert has ended, a replica may leave the ISR because of another failure.
     let is_known = incidents
         .iter()
         .any(|(_, incident)| state.alerts.contains_key(&incident.alert.to_string()));
@@ -856,7 +886,8 @@ fn outage_levels(
     levels
 }
 
-/// Returns the levels for the partitions that clients cannot use during an outage.
+/// Returns the alert levels for partitions that clients cannot use during an outage, each with the
+/// delay before it applies.
 fn partition_levels(
     brokers: &[FailedBroker],
     partitions: &AffectedPartitions,
@@ -876,7 +907,8 @@ fn partition_levels(
     if !partitions.under_min_isr.is_empty() {
         if is_planned {
             levels.push((AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX));
-            // Somebody must prevent that the next restart interrupts clients too.
+            // Raise a ticket even if the planned restart is short. Somebody must make sure that the
+            // next restart does not interrupt writes too.
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
         } else {
             levels.push((AlertLevel::Page, FENCED_WITHIN));
@@ -895,7 +927,7 @@ fn partition_levels(
         } else if no_other_can_lead {
             FAILOVER_TIME
         } else {
-            // Kafka may still elect other leaders.
+            // Page only after Kafka has had the time to fence the broker and elect other leaders.
             FENCED_WITHIN
         };
         levels.push((AlertLevel::Page, after));
@@ -911,8 +943,8 @@ fn was_shut_down(broker: &FailedBroker) -> bool {
     )
 }
 
-/// Describes brokers that have failed too often within a day. Their incidents cannot carry this
-/// ticket, because these can end some seconds after each failure.
+/// Describes brokers that have failed too often within a day. This needs a ticket of its own,
+/// because a broker's incident, and its alert, can end a few seconds after each failure.
 pub(super) fn repeated_failure_problems(snapshot: &Snapshot) -> impl Iterator<Item = AlertProblem> {
     let maintenance = &snapshot.constraints.maintenance;
     let brokers = snapshot.metadata.brokers.keys().copied();
@@ -955,8 +987,8 @@ pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = A
     })
 }
 
-/// Describes brokers that are so slow that clients notice it. That is also true during their
-/// incidents, whose alerts end when the brokers respond and are in sync.
+/// Describes brokers that are so slow that clients notice it. Brokers with an open incident are
+/// included, because the incident's alert ends as soon as the broker responds and is in sync.
 pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
@@ -974,7 +1006,7 @@ pub(super) fn slow_broker_problem(situation: Situation<'_>) -> Option<AlertProbl
         .filter_map(|&broker| Some((broker, health.of(broker).slow_responses?)))
         .collect();
 
-    // The alert about a finding says more.
+    // Leave out late followers that have a finding, because the alert about that finding says more.
     let mut late_followers = snapshot.late_followers.clone();
     late_followers
         .retain(|broker| !maintenance.contains(broker) && health.of(*broker).finding.is_none());
@@ -1072,9 +1104,9 @@ pub(super) fn authentication_refused_by_some(
     }
 }
 
-/// Describes brokers that refuse credentials which others accept, if writes to them have stopped.
-/// Their clients are then probably refused too. Such a broker stays unknown, so only a person can
-/// act (invariant 5).
+/// Describes brokers that refuse Tanist's credentials although other brokers accept them, if writes
+/// to these brokers have stopped. Their clients are then probably refused too. Tanist treats such a
+/// broker as `unknown` and does not fail it over (invariant 5), so only a person can act.
 pub(super) fn refused_authentication_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
@@ -1085,7 +1117,8 @@ pub(super) fn refused_authentication_problem(situation: Situation<'_>) -> Option
 
     let mut refusing = authentication_refused_by_some(situation);
 
-    // The paging alert stays until writes are seen again, also on a node that has never seen any.
+    // Once the alert pages, it stays until writes are seen again. That also holds on a node that
+    // has never seen writes to the broker.
     let is_paged = state
         .alerts
         .get(AUTHENTICATION)
@@ -1120,7 +1153,8 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
     let working = readings.voters.len().minus(silent.len());
     let has_spare = working > readings.voters.len() / 2 + 1;
 
-    // A broker that is also a controller has an alert of its own, or is in maintenance.
+    // Leave out a controller that is also a broker, if that broker has an alert of its own or is in
+    // maintenance.
     let down: Vec<ControllerId> = silent
         .into_iter()
         .filter(|controller| {
@@ -1132,7 +1166,8 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
         return None;
     }
 
-    // After a loss of the majority, the alert stays until all controllers are back.
+    // If the alert about the controllers is already open, for example because they had lost their
+    // majority, keep it without a new delay until all are back.
     let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) {
         Duration::ZERO
     } else {

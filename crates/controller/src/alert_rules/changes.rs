@@ -19,10 +19,11 @@ use tanist_text::render::alerts::{
     slow_replication_alert, stopped_change,
 };
 
-/// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
+/// How long a throttle may hold replicas back before Tanist raises a ticket. Replica sizes are read
+/// only every 30 s, and a peak of traffic should have time to pass.
 const THROTTLED_MAX: Duration = Duration::from_mins(3);
 
-/// For how long people hear about a change that has stopped or has made things worse.
+/// How long the alert about a change that has stopped or has made things worse stays open.
 const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
 
 /// Returns the changes after which something is worse, unless somebody has undone them.
@@ -62,7 +63,8 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         let text = harmful_change(*id, &change.plan, effect, by_tanist);
         let measured_ago = snapshot.taken_at.since(change.measured_at?);
 
-        // Once the trouble has passed, later trouble has another reason.
+        // Begin this alert only right after the change's effect was measured. If the alert has
+        // ended since, later trouble has another cause and must not reopen it.
         let is_known = state.alerts.contains_key(&id.to_string()) || measured_ago < END_AFTER;
         (is_known && measured_ago < lasts)
             .then(|| AlertProblem::new(id.to_string(), text, level, Duration::ZERO))
@@ -85,7 +87,9 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             change.status,
             ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired
         );
-        // An approved change expires if a house rule holds it later, and no person decides again.
+        // A change that is out of date because nothing is left to do needs no alert. An expired
+        // change does if it was approved: a house rule has held it later, and no person has decided
+        // again.
         let is_fulfilled = matches!(
             change.status,
             ChangeStatus::OutOfDate {
@@ -97,8 +101,9 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         }
 
         let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
-        // The approvers believe that the change runs, so Tanist's own new plan counts only once a
-        // person has decided about it.
+        // The alert ends when the same change is requested again. If Tanist itself has made the new
+        // plan, a person must first approve or reject it, because the approvers still believe that
+        // the change runs.
         let is_repeated = state.changes.iter().any(|(other, again)| {
             let is_decided = again.replaces.is_none()
                 || was_approved(again)
@@ -106,7 +111,8 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             other > id && again.plan.request == change.plan.request && is_decided
         });
 
-        // A new request brings no lost records back.
+        // If a recovery has elected the wrong replica, keep the alert even after a new request,
+        // which brings no lost records back.
         let has_done_harm = change.status.has_elected_other_replica();
         if !is_recent || (is_repeated && !has_done_harm) {
             return None;
@@ -123,7 +129,8 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         } else {
             AlertLevel::Ticket
         };
-        // Tanist may be making a new plan, and a request by a person would then be a second one.
+        // Delay the alert while Tanist may be planning the change again by itself. A person who
+        // reacted to the alert would request the change a second time.
         let is_outdated = matches!(
             change.status,
             ChangeStatus::OutOfDate {
@@ -145,8 +152,8 @@ fn was_approved(change: &Change) -> bool {
     change.approvals_needed == 0 || change.approved_at.is_some()
 }
 
-/// Returns the changes that wait for followers that cannot fetch. No person may be watching, for
-/// example after a maintenance, and other changes wait behind them.
+/// Describes changes that wait for followers that cannot fetch. They need an alert, because other
+/// changes queue behind them and nobody may be watching, for example after a maintenance.
 pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     situation.state.changes.iter().filter_map(|(id, change)| {
         let text = held_change(*id, change.blocking_followers()?);
@@ -154,8 +161,8 @@ pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = Ale
     })
 }
 
-/// Returns the changes whose elections have deleted records. The owners of the topics need not be
-/// the people who have requested them.
+/// Describes changes whose leader elections have deleted records. They need an alert, because the
+/// owners of the topics may not be the people who requested the change.
 pub(super) fn changes_with_loss(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     let now = situation.snapshot.taken_at;
     situation
@@ -178,7 +185,8 @@ pub(super) fn changes_with_loss(situation: Situation<'_>) -> impl Iterator<Item 
         })
 }
 
-/// The same for failbacks. Their incident ends with them, and may never have had an alert.
+/// Describes failbacks whose leader elections have deleted records. They need an alert of their
+/// own, because the incident ends with the failback, and may never have had an alert.
 pub(super) fn failbacks_with_loss(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     let now = situation.snapshot.taken_at;
     let losses = situation.state.failback_losses.iter();
@@ -194,8 +202,8 @@ pub(super) fn failbacks_with_loss(situation: Situation<'_>) -> impl Iterator<Ite
         })
 }
 
-/// Returns the failovers that have broken a house rule, until their incident ends. The old leaders
-/// are back by then.
+/// Describes failovers that have broken a house rule. The ticket lasts until the incident ends,
+/// because the old leaders are back by then.
 pub(super) fn broken_rules(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     situation
         .state
@@ -222,7 +230,8 @@ pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem>
         ..
     } = situation;
 
-    // People have approved the limits of changes.
+    // Ignore the partitions that Tanist's own changes are moving, because people have approved
+    // those throttles.
     let planned: BTreeSet<PartitionId> = state
         .changes
         .values()

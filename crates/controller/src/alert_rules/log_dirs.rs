@@ -14,8 +14,9 @@ use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
 use tanist_observe::readings::{BrokerLogDirs, Readings};
 use tanist_text::render::alerts::log_dirs::{FullDisk, disk_nearly_full, log_dirs_failed};
 
-/// The ticket about a disk stays until it is below this share. Kafka deletes whole segments, so the
-/// used space crosses a single limit again and again.
+/// The ticket about a nearly full disk ends only when the used space is below this percentage. It
+/// is lower than the limit that raises the ticket, because Kafka deletes whole segments, and the
+/// used space would cross a single limit again and again.
 const FREED_PERCENT: u8 = NEARLY_FULL_PERCENT - 5;
 
 /// Returns a broker's fullest directory, if it had at least this share of used space.
@@ -43,7 +44,8 @@ pub(super) fn full_disk_problems(situation: Situation<'_>) -> Vec<AlertProblem> 
 
     let mut problems = Vec::new();
     for (&broker, load) in snapshot.loads.iter() {
-        // The last reading of a broker that was drained and stopped would never change.
+        // Skip a broker that was drained and stopped. Its last disk reading would never change, so
+        // its ticket would never end.
         if load.replicas == 0 && !snapshot.metadata.is_active(broker) {
             continue;
         }
@@ -152,7 +154,8 @@ impl<'a> FailedLogDirs<'a> {
             return false;
         };
 
-        // A replica that is newer than the reading is not listed either.
+        // A replica that was created after the reading is missing from the list too. So do not
+        // count a replica that is in sync.
         let works = partition.leader.is_some() && partition.isr.contains(&broker);
         partition.replicas.contains(&broker) && !works && dirs.replica_bytes(id).is_none()
     }

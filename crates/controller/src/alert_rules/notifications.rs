@@ -14,8 +14,8 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::node::ComparedSetting;
 
-/// How long a node without a trio leader leaves the alerts to the next one. An election takes about
-/// a second.
+/// How long a node waits for a new trio leader before it sends alerts itself. An election takes
+/// about a second.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The alerts that this node sends.
@@ -23,8 +23,8 @@ const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct NotificationSender {
     /// What the driver was told last: all active alerts, or `None` while another node sends them.
     published: Option<BTreeMap<String, Notification>>,
-    /// Without a trio leader, nothing can be recorded. This node then finds out by itself which
-    /// alerts are active.
+    /// Set while there is no trio leader. Alerts cannot be recorded through Raft then, so this node
+    /// works out by itself which ones are active.
     leaderless: Option<Leaderless>,
 }
 
@@ -40,8 +40,8 @@ impl NotificationSender {
     /// majority, the reachable node with the lowest ID does. If that node has no receivers, another
     /// one stands in for it.
     pub(crate) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
-        // Raft stands still while this node's disk hangs, so it can name a trio leader that is long
-        // gone. Reports need no disk.
+        // Check the Raft role against the other nodes' reports, which need no disk. While this
+        // node's disk hangs, Raft stands still, and can name a trio leader that is long gone.
         let role = match role {
             NodeRole::Follower { term, .. } if !reaches_trio_leader(context) => {
                 NodeRole::Leaderless(term)
@@ -124,8 +124,9 @@ fn reaches_trio_leader(context: &StepContext<'_>) -> bool {
         .any(|(_, report)| report.leads)
 }
 
-/// Returns whether `sender` has no receivers, and this is the first reachable node that has some.
-/// Two nodes must not send at once, because each would overwrite the alerts of the other.
+/// Returns whether this node sends the alerts in place of `sender`. It does if `sender` has no
+/// receivers of alerts configured, and this is the first reachable node that has some. Two nodes
+/// must not send at once, because each would overwrite the alerts of the other.
 fn stands_in_for(context: &StepContext<'_>, sender: NodeId) -> bool {
     if has_receivers(context, sender) != Some(false) {
         return false;
@@ -138,7 +139,8 @@ fn stands_in_for(context: &StepContext<'_>, sender: NodeId) -> bool {
     first == Some(context.options.me)
 }
 
-/// Returns `None` if the settings of the node are not known.
+/// Returns whether a node has receivers of alerts configured, or `None` if its settings are not
+/// known.
 fn has_receivers(context: &StepContext<'_>, node: NodeId) -> Option<bool> {
     let report = context.observations.reports.get(&node);
     let settings = report

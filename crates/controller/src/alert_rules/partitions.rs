@@ -33,23 +33,25 @@ use tanist_text::render::alerts::{
 /// The key of the alert about partitions that do not work although no broker has an incident.
 const CLUSTER: &str = "cluster";
 
-/// By then, Tanist has read the metadata again. If somebody has created the topic anew, nothing is
-/// lost.
+/// How long a leader must lack acknowledged records before a person is paged. By then, Tanist has
+/// read the metadata again, and knows whether somebody has only deleted the topic and created it
+/// anew.
 const LOST_RECORDS_CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 
-/// How long a partition may have only one replica although the others of its topic have more.
-/// Another tool may be changing the topic.
+/// How long a partition may have only one replica, although the others of its topic have more,
+/// before a person is paged. Another tool may be changing the topic.
 const ONE_REPLICA_LEFT_MAX: Duration = Duration::from_mins(1);
 
-/// By then, a second reading of the metadata has confirmed that a failed broker has lost replicas.
+/// How long Tanist waits before it alerts that a failed broker has lost replicas. By then, a second
+/// reading of the metadata has confirmed the loss.
 const LOSS_CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 
 /// How long a partition may have fewer replicas than the others of its topic before that is a
 /// ticket. Another tool may be changing the topic step by step.
 const FEWER_REPLICAS_MAX: Duration = Duration::from_mins(2);
 
-/// How long a broker without an incident may lack replicas before that is a ticket. Tanist usually
-/// returns them before.
+/// How long a broker without an incident may lack the replicas that it has lost before Tanist
+/// raises a ticket. Tanist usually gives them back sooner.
 const LOST_REPLICAS_MAX: Duration = Duration::from_mins(20);
 
 /// Returns the brokers that keep a partition from being healthy.
@@ -57,15 +59,17 @@ fn lacking(partition: &UnhealthyPartition) -> impl Iterator<Item = &BrokerId> {
     partition.missing.iter().chain(&partition.blame.down)
 }
 
-/// Returns whether planned work is the only reason why a partition is unhealthy.
+/// Returns whether a partition is unhealthy only because of brokers that are in maintenance.
 pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<BrokerId>) -> bool {
-    // If all replicas are in sync, the settings are the reason.
+    // At least one broker must be lacking. If all replicas are in sync, the topic's settings are
+    // the cause, and not the maintenance.
     let mut lacking = lacking(partition).peekable();
     lacking.peek().is_some() && lacking.all(|broker| maintenance.contains(broker))
 }
 
-/// Returns the alert that covers an unhealthy partition: that of the newest failure among its
-/// missing replicas. If it has no leader, the brokers that Kafka waits for come first.
+/// Returns the alert that covers an unhealthy partition. That is the alert of the newest failure
+/// among the brokers of its missing replicas. If the partition has no leader, a broker whose return
+/// Kafka waits for is preferred.
 ///
 /// `slow_followers` are the brokers whose own alert says that they do not fetch.
 pub(super) fn responsible_alert(
@@ -77,8 +81,9 @@ pub(super) fn responsible_alert(
         state, snapshot, ..
     } = situation;
 
-    // If people already know about the partition, the alert does not change. An alert whose cause
-    // is gone only informs.
+    // If the `cluster` alert already asks people to act, a partition that refuses writes stays in
+    // that alert, and does not move to an incident's. Once its cause is gone, that alert only
+    // informs, and no longer keeps partitions.
     let is_known = state
         .alerts
         .get(CLUSTER)
@@ -102,8 +107,8 @@ pub(super) fn responsible_alert(
         return Some(incident.alert);
     }
 
-    // The same is true if this is a failed canary partition. The followers are read at different
-    // times, so the newest readings can show only one of them as stuck.
+    // The leader is also to blame if this partition has failed as its canary partition. That holds
+    // even if only one follower looks stuck, because the followers are read at different times.
     let Partition { leader, isr, .. } = snapshot.metadata.partitions.get(&partition.id)?;
     let maintenance = &snapshot.constraints.maintenance;
     if let Some(leader) = *leader
@@ -118,8 +123,9 @@ pub(super) fn responsible_alert(
         return Some(incident.alert);
     }
 
-    // If a broker works but does not fetch from the leader, the failures of others are not the
-    // reason. Leaders drop a slow follower one after the other, and its own alert covers that time.
+    // No incident covers the partition if a working broker does not fetch from its leader, because
+    // other brokers' failures do not explain that. The exception is a slow follower that is still
+    // in this ISR: the leaders drop it one after the other, and its own alert covers that time.
     if partition.availability == Availability::RefusesWrites
         && stuck_followers_of(partition, situation)
             .filter(|broker| !(slow_followers.contains(broker) && isr.contains(broker)))
@@ -138,8 +144,8 @@ pub(super) fn responsible_alert(
         .max_by_key(|(id, incident)| {
             let is_awaited = partition.availability == Availability::NoLeader
                 && partition.blame.down.contains(&incident.broker);
-            // The alert of a planned restart pages a person late. That must not delay the paging
-            // alert of a failure.
+            // Prefer the alert of a failure to that of a planned restart. The alert of a restart
+            // pages a person late, and would delay the page for this partition.
             let pages_late = partition.availability == Availability::RefusesWrites
                 && matches!(
                     state.cause_of(incident),
@@ -167,8 +173,9 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
     }
 }
 
-/// Returns the stopped brokers that have another alert, and without which these partitions refuse
-/// writes. `status` tells people to start them, so this alert does too.
+/// Returns the stopped brokers that these partitions need to accept writes, but that belong to
+/// another alert than `alert`. `tanist status` tells people to start those brokers, so this alert
+/// names them too.
 pub(super) fn stopped_in_other_alerts(
     alert: Option<IncidentId>,
     unhealthy: &[&UnhealthyPartition],
@@ -206,8 +213,8 @@ fn ids_with(
 
 /// Describes partitions that do not work although no broker has an incident.
 ///
-/// If no broker has responded since Tanist started, it does not know their addresses, so there are
-/// no new incidents.
+/// This also covers a cluster in which no broker has responded since Tanist started. Tanist then
+/// does not know the brokers' addresses, and opens no incidents.
 pub(super) fn cluster_problem(
     situation: Situation<'_>,
     unexplained: &[&UnhealthyPartition],
@@ -247,7 +254,8 @@ pub(super) fn cluster_problem(
     }
 
     if !partitions.under_min_isr.is_empty() {
-        // A broker that shuts down has no incident yet.
+        // A missing follower that is not active is probably shutting down, and has no incident yet.
+        // Treat that as a planned restart, which pages later.
         let is_planned = !stuck
             .followers
             .iter()
@@ -259,7 +267,8 @@ pub(super) fn cluster_problem(
             failures.not_fetching.contains_key(&partition.id)
                 || has_missing_replica_in_isr(partition, &snapshot.metadata)
         }) {
-            // If the leader still waits for the followers, writes have waited for seconds already.
+            // The leader still waits for followers that do not fetch, so writes have been waiting
+            // for seconds already. Page soon.
             REPORTED_AFTER
         } else {
             FENCED_WITHIN
@@ -269,8 +278,9 @@ pub(super) fn cluster_problem(
 
     // The incidents of a deleted cluster never end, and must not hide that there is a new one.
     let is_other_cluster = error == Some(ProbeError::WrongCluster);
-    // Incidents page a person for their partitions, which a node that has never read the metadata
-    // lacks.
+    // Open incidents normally make an alert about unreadable metadata needless, because they page a
+    // person for their partitions. They cannot if this node has never read the metadata, and so
+    // knows no partitions.
     let is_cluster_unknown = snapshot.metadata.brokers.is_empty();
     if (outages.is_empty() || is_other_cluster || is_cluster_unknown)
         && let Some(error) = error
@@ -333,8 +343,9 @@ fn has_missing_replica_in_isr(partition: &UnhealthyPartition, metadata: &Cluster
         .any(|broker| known.isr.contains(broker))
 }
 
-/// Returns the followers that run but do not fetch, so that partitions refuse writes, and their
-/// leaders. If either are the reason, returns only these.
+/// Returns the followers that run but do not fetch, so that partitions refuse writes, together with
+/// the leaders of those partitions. If the failures point to only the leaders or only the
+/// followers, returns just that side.
 fn stuck_followers(
     unexplained: &[&UnhealthyPartition],
     failures: &FreshFailures,
@@ -350,7 +361,8 @@ fn stuck_followers(
         let leader = known.and_then(|known| known.leader);
         all_leaders.extend(leader);
 
-        // A partition that waits only for a failed broker says nothing about its leader.
+        // Name the leader only if a running follower does not fetch from it. A partition that only
+        // waits for a failed broker says nothing about its leader.
         for follower in stuck_followers_of(partition, situation) {
             stuck.followers.insert(follower);
             stuck.leaders.extend(leader);
@@ -373,7 +385,8 @@ fn stuck_followers(
     }
 }
 
-/// Returns the missing followers that run, except those whose own incident is the reason.
+/// Returns the followers of the partition that are missing although they run. Leaves out brokers in
+/// maintenance, and those whose own incident explains their absence.
 fn stuck_followers_of<'a>(
     partition: &'a UnhealthyPartition,
     situation: Situation<'a>,
@@ -394,13 +407,14 @@ fn stuck_followers_of<'a>(
             return true;
         }
 
-        // The incident stays open for minutes after the broker has recovered.
+        // An incident stays open for minutes after its broker has recovered. So it does not explain
+        // a follower that has no finding any more, but is stuck in this partition.
         readings.is_stuck(&partition.id, *broker) && health.of(*broker).finding.is_none()
     })
 }
 
-/// Adds the partitions whose settings leave no replica to spare. A failure does not end that
-/// problem.
+/// Adds to `unexplained` the partitions whose `min.insync.replicas` needs all their replicas. They
+/// keep their alert about that setting even while a broker's failure affects them too.
 pub(super) fn add_those_that_need_all_replicas<'a>(
     unexplained: &mut Vec<&'a UnhealthyPartition>,
     unhealthy: &'a [UnhealthyPartition],
@@ -428,7 +442,8 @@ fn needs_all_replicas(unhealthy: &UnhealthyPartition, metadata: &ClusterMetadata
         })
 }
 
-/// Describes partitions without a replica to spare for which no broker's failure is the reason.
+/// Describes partitions that have no in-sync replica to spare, unless a broker's failure explains
+/// that.
 pub(super) fn spare_replica_problem(
     unexplained: &[&UnhealthyPartition],
     metadata: &ClusterMetadata,
@@ -445,7 +460,8 @@ pub(super) fn spare_replica_problem(
         return None;
     }
 
-    // If the settings are the reason, waiting does not help.
+    // If `min.insync.replicas` needs all replicas of a partition, raise the ticket sooner, because
+    // waiting for replicas to catch up cannot help.
     let by_setting: Vec<PartitionId> = at_min_isr
         .iter()
         .filter(|partition| needs_all_replicas(partition, metadata))
@@ -477,8 +493,8 @@ pub(super) fn spare_replica_problem(
     Some(AlertProblem::ticket("no-replica-to-spare", text, after))
 }
 
-/// Returns the partitions with fewer replicas than most of their topic, unless an incident
-/// remembers where some of them were.
+/// Returns the partitions that have fewer replicas than most others of their topic. Leaves out a
+/// topic if an incident already records on which broker it has lost replicas.
 pub(super) fn unexplained_losses(
     state: &State,
     metadata: &ClusterMetadata,
@@ -576,7 +592,8 @@ pub(super) fn broker_lost_replicas_problem(
         mode: policy.mode,
     };
 
-    // If the broker has not failed, another tool may be changing the topics.
+    // If the broker has no incident, wait longer before the alert, because another tool may be
+    // changing the topics.
     let (ticket_after, page_after) = match incident {
         Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
         None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),

@@ -1,4 +1,5 @@
-//! A problem with the time after which people must know it, and what problems are derived from.
+//! Defines a problem, which becomes an alert once it has lasted long enough, and the situation from
+//! which problems are derived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,34 +21,37 @@ use tanist_text::render::answer::groups::GroupAlerts;
 /// The key of the alert about nodes that cannot authenticate to Kafka.
 pub(super) const AUTHENTICATION: &str = "authentication";
 
-/// The key of the alerts about Kafka's controllers. If more of them fail, the alert changes.
+/// The key that all alerts about Kafka's controllers share. If more controllers fail, the same
+/// alert is therefore updated.
 pub(super) const KAFKA_CONTROLLERS: &str = "kafka-controllers";
 
-/// After this time, the result of a failover is known.
+/// How long Tanist waits before it reports a failure. After this time, the result of a failover is
+/// known.
 pub(super) const REPORTED_AFTER: Duration = Duration::from_secs(5);
 
 /// How long a broker that was shut down may leave partitions below `min.insync.replicas` before
 /// somebody is paged.
 pub(super) const PLANNED_UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(50);
 
-/// How long the replicas of a broker that runs may be out of sync. A broker that returns after a
-/// failure needs time to replicate records.
+/// How long replicas on a running broker may be out of sync before Tanist raises a ticket. A broker
+/// that returns after a failure needs time to catch up.
 pub(super) const OUT_OF_SYNC_MAX: Duration = Duration::from_mins(15);
 
 /// How long a problem must be over before its alert ends. If it returns earlier, it is the same
 /// alert.
 pub(super) const END_AFTER: Duration = Duration::from_mins(1);
 
-/// A problem, and when people have to know it.
+/// A problem, and how long it must last to become an alert of each level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AlertProblem {
     pub(crate) key: String,
     pub(crate) incident: Option<IncidentId>,
     pub(super) text: AlertText,
-    /// When it began, if that is known.
+    /// When the problem began, if that is known.
     pub(super) since_wall_ms: Option<u64>,
-    /// The alert has the highest of these levels whose time has passed. If there is none, the
-    /// problem is over or has just begun.
+    /// The levels that the alert can reach, each with the time for which the problem must last. The
+    /// highest level whose time has passed applies. If none has, the problem is over or has just
+    /// begun.
     pub(super) levels: Vec<(AlertLevel, Duration)>,
 }
 
@@ -79,7 +83,7 @@ pub(crate) struct Situation<'a> {
     pub(super) health: &'a ClusterHealth,
     pub(crate) state: &'a State,
     pub(crate) policy: &'a Policy,
-    /// The nodes that reach each other, if they are no majority.
+    /// Set only while this node knows no trio leader: the nodes that it reaches, including itself.
     pub(super) minority: Option<&'a BTreeSet<NodeId>>,
     /// The newest report of each node and when it arrived.
     pub(crate) reports: &'a BTreeMap<NodeId, (Timestamp, PeerReport)>,
@@ -89,7 +93,8 @@ pub(crate) struct Situation<'a> {
     pub(super) in_other_trio: &'a BTreeMap<NodeId, Timestamp>,
     pub(super) duplicates: &'a BTreeMap<NodeId, Timestamp>,
     pub(super) faults: &'a BTreeMap<NodeId, (Timestamp, String)>,
-    /// `None` unless this node leads.
+    /// For each incident, which brokers have taken over its partitions. `None` unless this node is
+    /// the trio leader.
     pub(crate) takeovers: Option<&'a BTreeMap<IncidentId, Takeovers>>,
     pub(super) now: Timestamp,
 }
@@ -122,7 +127,8 @@ impl<'a> Situation<'a> {
     }
 }
 
-/// The open incidents, by the incident whose alert covers them.
+/// The open incidents, grouped by the alert that covers them. An alert is identified by the ID of
+/// an incident.
 pub(super) type Outages<'a> = BTreeMap<IncidentId, Vec<(IncidentId, &'a Incident)>>;
 
 pub(super) fn has_authentication_failures(situation: Situation<'_>) -> bool {

@@ -28,28 +28,33 @@ use tanist_text::render::audit::access::settings_differ;
 /// How long Kafka needs to elect a new active controller.
 const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
 
-/// On an overloaded machine, several requests in a row can time out although the controller works.
+/// How long requests for Kafka's active controller must fail before a person is paged, if slowness
+/// could be the cause. On an overloaded machine, several requests in a row can time out although
+/// the controller works.
 const SLOW_CONTROLLER_MAX: Duration = Duration::from_secs(30);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
 
-/// How long regular readings may be missing. A node or a broker that has just started has none, and
-/// an overload often passes by itself.
+/// How long regular readings may be missing before Tanist raises a ticket. A node or a broker that
+/// has just started has none, and an overload often passes by itself.
 const MISSING_READINGS_MAX: Duration = Duration::from_mins(4);
 
-/// A refused node tries again every 2 s. After this time, it counts as stopped.
+/// A node whose connections are refused tries again every 2 s. If it has not tried for this long,
+/// it counts as stopped.
 const REFUSED_NODE_GONE_AFTER: Duration = Duration::from_secs(10);
 
-/// Long enough to restart one node after the other with a new settings file.
+/// How long the nodes may have different settings before Tanist raises a ticket. That is long
+/// enough to restart them one after the other with a new settings file.
 const DIFFERENT_SETTINGS_MAX: Duration = Duration::from_mins(5);
 
 const PAUSED_MAX: Duration = Duration::from_hours(4);
 
-/// For how long the alert about slow commits stays. A trio without incidents commits hardly
-/// anything, so it cannot tell when the cause has passed.
+/// How long the alert about slow Raft commits stays open. It ends after a fixed time, because a
+/// trio without incidents commits hardly anything, and so cannot tell when commits are fast again.
 const SLOW_COMMITS_ALERT_TIME: Duration = Duration::from_hours(1);
 
-/// A node opens its audit log again after an error, which mostly helps within this time.
+/// How long a node may report a problem with its audit log before Tanist raises a ticket. A node
+/// reopens its audit log after an error, which usually helps within this time.
 const AUDIT_PROBLEM_MAX: Duration = Duration::from_secs(10);
 
 /// For how long an alert about a damaged audit log stays.
@@ -155,8 +160,8 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     problems
 }
 
-/// Describes that too few nodes vote. They also abstain if most brokers have failed, but the
-/// incidents of these brokers say so.
+/// Describes that too many nodes abstain from voting to confirm a failure. Returns `None` if most
+/// brokers have failed: nodes abstain then too, but the incidents of those brokers already say so.
 fn abstention_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
@@ -229,7 +234,8 @@ fn raft_log_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         problems.push(page(*node, faulted_node(*node, reason)));
     }
 
-    // If this node has restarted since the fault, it only knows the recorded paging alert.
+    // If this node has restarted since the other node's fault, it has forgotten the fault. So keep
+    // the recorded paging alert for as long as the other node sends no reports.
     for missing in &situation.snapshot.missing {
         if let MissingData::Report(node) = missing
             && !situation.faults.contains_key(node)
@@ -258,7 +264,8 @@ fn other_trio_problem(situation: Situation<'_>) -> Option<AlertProblem> {
 }
 
 fn duplicate_node_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
-    // The successor of a lost node can be refused for a moment too.
+    // Wait before the ticket, because a node that replaces a lost one can also be refused as a
+    // duplicate for a moment.
     let after = 2 * REFUSED_NODE_GONE_AFTER;
     situation
         .duplicates
@@ -316,9 +323,10 @@ fn audit_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
 
 /// Describes that no node reaches Kafka's active controller.
 ///
-/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing
-/// controller. So only an unbroken series of failed requests counts. It must be long, unless the
-/// controller has responded before and other responses arrive in time.
+/// The request for the controller goes through a broker, so a slow broker or a slow node looks the
+/// same as a missing controller. The alert therefore needs an unbroken series of failed requests.
+/// The series must be long, unless the controller has responded before and other responses arrive
+/// in time.
 fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
@@ -351,8 +359,9 @@ fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
     })
 }
 
-/// Keeps the alert about the controllers from ending while [`lost_controller`] waits for a new
-/// series of failed requests to last. The alert would begin again seconds after its end.
+/// Keeps an open alert about Kafka's controllers from ending while requests fail again, but not yet
+/// for long enough for [`lost_controller`]. Otherwise the alert would end, and begin again seconds
+/// later.
 fn returning_controller_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let alert = situation.state.alerts.get(KAFKA_CONTROLLERS)?;
     let (failing_since, _) = situation.readings.probe_errors.get(&ProbeKind::Quorum)?;
@@ -360,7 +369,8 @@ fn returning_controller_problem(situation: Situation<'_>) -> Option<AlertProblem
         return None;
     }
 
-    // A level that is due within `END_AFTER` delays the end, and changes nothing else.
+    // A level that is due within `END_AFTER` only postpones the end of the alert, and changes
+    // nothing else.
     Some(AlertProblem::new(
         KAFKA_CONTROLLERS,
         over(alert),
@@ -376,12 +386,13 @@ fn is_timely(report: &Report) -> bool {
         return false;
     }
 
-    // Dead brokers also lower the health of a node, and they can be the controllers.
+    // A bad health score does not show that the node is slow if brokers are unreachable. Dead
+    // brokers worsen the score too, and they may also be the controllers.
     report.local_health == 0 || seen.any(Reachability::is_unreachable)
 }
 
-/// Returns the problems with authentication to Kafka, one of each kind, because several nodes often
-/// have the same.
+/// Returns the problems with authentication to Kafka. There is one per kind of problem, and not one
+/// per node, because several nodes often have the same one.
 pub(super) fn authentication_problems(
     situation: Situation<'_>,
 ) -> impl Iterator<Item = AlertProblem> {

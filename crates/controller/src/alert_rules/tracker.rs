@@ -1,4 +1,5 @@
-//! Adds how long each problem has lasted, so that people are told when it matters, and once.
+//! Tracks how long each problem has lasted, and turns it into an alert once it matters. People get
+//! one alert for a problem, even if it comes and goes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,25 +19,27 @@ use tanist_observe::partition_health::FreshFailures;
 use tanist_text::render::alerts::over;
 use tanist_text::render::answer::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 
-/// A problem that was absent for less than this has lasted all the time.
+/// If a problem disappears for less than this, it counts as having lasted without a break.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A new trio leader must watch consumer groups for up to this long to see that one has stopped.
 /// Until then, it keeps the alerts about groups that it has taken over.
 const GROUPS_JUDGED_WITHIN: Duration = Duration::from_mins(10);
 
-/// If a problem returns after this time, its alert is about a new failure. A failure that changes
-/// its kind can be missing for ten seconds.
+/// If a problem returns after an absence of this long, its alert treats it as a new failure. The
+/// limit is above ten seconds, because a failure can disappear for that long while its diagnosis
+/// changes.
 const NEW_FAILURE_AFTER: Duration = Duration::from_secs(15);
 
-/// The shortest time between two changes of an alert. A higher level does not wait.
+/// The shortest time between two updates of an alert. An update that raises the alert's level is
+/// not delayed.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the alerts are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own
-/// network may be the reason.
+/// Returns the broker failures that `tanist status` shows, but only those that an incident
+/// confirms. The others may be caused by Tanist's own network.
 fn confirmed_failures(situation: Situation<'_>) -> FreshFailures {
     let brokers = observed_brokers(situation.snapshot);
     let confirmed = brokers.iter().filter(|broker| {
@@ -94,15 +97,17 @@ pub(crate) struct AlertTracker {
     check_due_at: Timestamp,
     judged: Option<JudgedMetadata>,
     reach: Reach,
-    /// Until then, the metadata may be from a time in which this node reached less of Kafka.
+    /// Until this time, the metadata may date from before this node could reach the brokers or
+    /// Kafka's controller again.
     may_be_outdated_until: Timestamp,
-    /// Whether writes waited before an election, and no reading has shown yet that they work.
+    /// Whether writes to a partition waited for followers before its leader changed, and no reading
+    /// has shown since that they work.
     has_inherited_waits: bool,
     /// Since when writes wait for followers, according to the log end offsets.
     writes_wait_since: Option<Timestamp>,
-    /// When each level of each problem was first and last justified.
+    /// For each level of each problem, when its condition was first and last seen.
     lasting: BTreeMap<LevelKey, LevelTimes>,
-    /// When each alert was last seen to be justified, and when it was changed.
+    /// For each alert, when its problem last called for it, and when it was last changed.
     alerts: BTreeMap<String, AlertTimes>,
 }
 
@@ -201,10 +206,11 @@ impl AlertTracker {
             .map(|problem| (self.level(now.at, &problem), problem))
             .collect();
 
-        // If the reason for an outage changes, its paging alert stays until the alert about the new
-        // reason has become one. When Kafka has just begun to respond again, such a reason is not
-        // known yet: the metadata from before the outage shows healthy partitions. Nor is it known
-        // just after an election, which erases the evidence of waiting writes.
+        // If the cause of an outage changes, keep the old paging alert until the alert about the
+        // new cause pages too. Also keep it in two cases in which a new cause could not be seen
+        // yet. When Kafka has just begun to respond again, the metadata from before the outage
+        // still shows healthy partitions. And a leader election erases the evidence that writes
+        // were waiting.
         let may_get_other_page = now.at < self.may_be_outdated_until
             || self.has_inherited_waits
             || problems
@@ -231,7 +237,7 @@ impl AlertTracker {
             }
         }
 
-        // A problem that has just disappeared may return.
+        // Do not end an alert as soon as its problem disappears, because the problem may return.
         let gone: Vec<&Notification> = known
             .values()
             .filter(|alert| !active.contains_key(&alert.key))
@@ -280,7 +286,8 @@ impl AlertTracker {
         })
     }
 
-    /// Returns the highest level that is justified for long enough.
+    /// Notes that the problem is present now. Returns the highest alert level whose delay has
+    /// passed.
     fn level(&mut self, now: Timestamp, problem: &AlertProblem) -> Option<AlertLevel> {
         let mut highest: Option<AlertLevel> = None;
         for &(level, after) in &problem.levels {
@@ -303,9 +310,9 @@ impl AlertTracker {
         self.lasting.get(key).map(|times| times.first_seen_at)
     }
 
-    /// Returns when a problem began. People hear of it only after it has lasted for a while. A
-    /// paging alert begins when clients notice something, also if its broker has had an incident
-    /// for much longer.
+    /// Returns the start time that an alert shows: when its problem began, which is earlier than
+    /// the alert itself. For a paging alert, that is when clients began to notice the problem, even
+    /// if the broker has had an incident for much longer.
     fn began_wall_ms(&self, now: Now, problem: &AlertProblem, level: AlertLevel) -> u64 {
         let is_page = level == AlertLevel::Page;
         let times = problem
@@ -327,7 +334,8 @@ impl AlertTracker {
 
         match problem.since_wall_ms {
             Some(since) if !is_page => since,
-            // The incident began shortly before, so it is the same failure.
+            // The incident began shortly before clients noticed the problem, so both are the same
+            // failure. Use the earlier time.
             Some(since) if noticed.saturating_sub(since) < millis(NEW_FAILURE_AFTER) => {
                 since.min(noticed)
             }
@@ -361,7 +369,8 @@ impl AlertTracker {
             return None;
         }
 
-        // If a level may soon be justified again, the alert keeps it.
+        // Do not lower the alert's level if the problem may reach that level again within
+        // `END_AFTER`.
         let soon = problem
             .levels
             .iter()
@@ -379,8 +388,9 @@ impl AlertTracker {
 
         let times = self.times(now, &alert.key);
 
-        // Writes that wait for a throttled follower get through for a moment, again and again.
-        // Receivers would page a person each time that the level rises.
+        // A paging alert about partitions keeps its level for a while after the problem is over.
+        // Writes that wait for a throttled follower get through for a moment, again and again, and
+        // a person would be paged each time that the level rises.
         let may_return = !alert.is_over || now.since(times.changed_at) < NEW_FAILURE_AFTER;
         if alert.level == AlertLevel::Page && alert.is_about_partitions && new.is_over && may_return
         {
@@ -396,8 +406,9 @@ impl AlertTracker {
         Some(new)
     }
 
-    /// Returns whether a level of the problem is about to be justified, even if it is missing at
-    /// this check. The alert would begin again soon after its end.
+    /// Returns whether the problem would soon have lasted long enough for one of its levels, even
+    /// if it is absent at this check. Its alert should not end then, because it would begin again
+    /// shortly afterwards.
     fn returns_soon(&self, now: Timestamp, problem: &AlertProblem) -> bool {
         self.lasting.iter().any(|(key, times)| {
             let missing = key.after.saturating_sub(now.since(times.first_seen_at));
@@ -405,13 +416,13 @@ impl AlertTracker {
         })
     }
 
-    /// Returns whether an alert has not been justified for long enough to end it.
+    /// Returns whether the alert's problem has been absent for long enough to end the alert.
     fn is_over(&mut self, now: Timestamp, key: &str) -> bool {
         now.since(self.times(now, key).justified_at) >= END_AFTER
     }
 
-    /// A new trio leader does not know the times of the alerts that it takes over, so they begin
-    /// now.
+    /// Returns when an alert was last needed and last changed. A new trio leader does not know
+    /// these times for the alerts that it takes over, so both start now.
     fn times(&mut self, now: Timestamp, key: &str) -> &mut AlertTimes {
         self.alerts.entry(key.to_owned()).or_insert(AlertTimes {
             justified_at: now,

@@ -17,13 +17,15 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::BrokerState;
 
-/// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
+/// Tanist measures the effect of a change only while the cluster is calm, and waits at most this
+/// long for that. Later, the traffic differs for other reasons.
 const MEASURED_WITHIN: Duration = Duration::from_hours(1);
 
 /// Records the state of the cluster before the first step of a change, and the throttles that this
 /// step replaces.
 pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) {
-    // A change that somebody has paused and resumed begins again.
+    // Do not measure once a step has run. A change that somebody has paused and resumed comes here
+    // again.
     if change.has_begun() {
         return;
     }
@@ -54,7 +56,8 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     let now = round.snapshot.taken_at;
     let policy = &round.step.options.policy;
 
-    // An older change cannot be told apart from the last one.
+    // Measure only the change that began last. The effect of an older one cannot be told apart from
+    // it.
     let last = state
         .changes
         .iter()
@@ -77,7 +80,8 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
         && ended_ago >= wait
         && ended_ago < wait.saturating_add(MEASURED_WITHIN);
 
-    // Other brokers are meant to be busier after a demotion or a recovery.
+    // Demotions, promotions and recoveries are not measured, because they are meant to make other
+    // brokers busier.
     let request = &change.plan.request;
     if !is_due || request.demotes_or_promotes() || request.is_recovery() || !is_calm(round) {
         return;
@@ -98,7 +102,8 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     );
     let is_worse = !effect.worse.is_empty();
 
-    // What passes by itself is no reason to alarm anybody.
+    // If things look worse, keep measuring until twice the usual delay has passed. Trouble that
+    // passes by itself should not alarm anybody.
     if is_worse && ended_ago < wait.saturating_mul(2) {
         return;
     }
@@ -142,7 +147,8 @@ pub(super) fn start_own_change(
     records.write(IncidentRef::New, Body::Change(record));
 }
 
-/// Returns whether nothing but the change can be the reason for a difference.
+/// Returns whether the cluster is calm enough to measure the effect of a change: no broker with
+/// replicas has an outage, and no plan or reassignment runs.
 fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
     let has_outage = round
         .step

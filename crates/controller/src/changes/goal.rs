@@ -1,7 +1,9 @@
-//! Judges a change after its last step. It is done only if newer metadata shows its goal.
+//! Judges a change after its last step. The change is done only if newer metadata shows that its
+//! goal is reached.
 //!
-//! The steps do not show that. They skip partitions that have changed meanwhile, and Kafka knows
-//! nothing of the goal: it puts new topics on a broker that is being demoted or drained.
+//! Successful steps do not prove that the goal is reached. They skip partitions that have changed
+//! meanwhile, and Kafka knows nothing of the goal: it puts new topics on a broker that is being
+//! demoted or drained.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +33,8 @@ pub(super) fn final_status(
     let plan = &change.plan;
     let left = partitions_left(plan, round.step.state, &snapshot.metadata);
 
-    // Only the end of a reassignment shows which replicas stay. Late metadata can also show a
-    // reassignment that has ended.
+    // Wait if a partition that misses the goal is still being reassigned, because only the end
+    // shows which replicas stay. Late metadata can also show a reassignment that has already ended.
     if plan.replica_changes().next().is_some()
         && left.iter().any(|id| is_being_reassigned(id, snapshot))
     {
@@ -44,7 +46,9 @@ pub(super) fn final_status(
         return Some(ChangeStatus::OutOfDate { why });
     }
 
-    // People switch a broker off when its drain is done. No new plan could move these replicas.
+    // A drain is not done while the broker has partitions that are hidden from Tanist, because
+    // people switch the broker off when the drain is done. A new plan could not move those replicas
+    // either.
     let readings = round.step.observations.tracker.readings();
     if let ChangeRequest::Drain { broker } = plan.request
         && let Some(hidden) = readings.hidden_partitions_on(broker)
@@ -56,8 +60,9 @@ pub(super) fn final_status(
     Some(ChangeStatus::Done)
 }
 
-/// Returns whether the metadata was requested after the last plan, and has the elections of the
-/// change. A broker that applies metadata late responds to a new request with the old leaders.
+/// Returns whether the metadata is new enough to judge a change: it was requested after the last
+/// plan ended, and shows the leader epochs from the change's elections. Both checks are needed,
+/// because a broker that applies metadata late responds to a new request with the old leaders.
 fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
     let snapshot = round.snapshot;
     if let Some(ended_at) = round.plan_ended_at
@@ -83,8 +88,8 @@ fn partitions_left(
     let mut left = Vec::new();
     match &plan.request {
         ChangeRequest::Demote { brokers, .. } => left = led_but_not_kept(brokers, plan, metadata),
-        // Tanist forgets the old replica orders when a promotion is done. If partitions are left,
-        // the brokers therefore stay demoted until the next promotion.
+        // A promotion is done only when no partition is left, because Tanist then forgets the old
+        // replica orders. Otherwise the brokers stay demoted until the next promotion.
         ChangeRequest::Promote { brokers } => left = state.partitions_to_promote(brokers, metadata),
         ChangeRequest::Drain { broker } => {
             for (id, partition) in &metadata.partitions {
@@ -108,7 +113,8 @@ fn partitions_left(
     left
 }
 
-/// Returns the partitions that these brokers lead, although the plan does not name them as kept.
+/// Returns the partitions that the demoted brokers still lead, except those for which the plan has
+/// announced that they keep their leader.
 fn led_but_not_kept(
     brokers: &BTreeSet<BrokerId>,
     plan: &ChangePlan,
@@ -137,14 +143,14 @@ pub(crate) fn keeps(plan: &ChangePlan, topic: &str, number: i32) -> bool {
     })
 }
 
-/// A deleted partition lacks nothing.
+/// Returns whether the partition is not on the planned brokers. `false` if it has been deleted.
 fn lacks_replicas(moved: &ReplicaChange, metadata: &ClusterMetadata) -> bool {
     let partition = metadata.partitions.get(&moved.partition);
     partition.is_some_and(|partition| !has_same_brokers(&partition.replicas, &moved.to))
 }
 
-/// Returns whether the planned leader neither leads, nor gets the partition from Kafka's rebalance
-/// or from a failback.
+/// Returns whether a partition has missed its planned leader: that broker does not lead it, and
+/// will not get it from Kafka's automatic rebalance or from a failback.
 fn lacks_leader(moved: &ReplicaChange, state: &State, metadata: &ClusterMetadata) -> bool {
     let Some(partition) = metadata.partitions.get(&moved.partition) else {
         return false;
@@ -185,7 +191,8 @@ fn remainder(
     }
 }
 
-/// Returns the brokers that lead partitions which the plan moves to another leader.
+/// Returns the partitions that have another leader than the plan intended, grouped by their present
+/// leader.
 pub(super) fn other_leaders(
     plan: &ChangePlan,
     metadata: &ClusterMetadata,

@@ -1,8 +1,9 @@
-//! Returns the replicas that a broker has lost during a failover, as a person would with
+//! Gives a broker the replicas back that it has lost during a failover, as a person would with
 //! `tanist change return`.
 //!
-//! Only an original order shows such a loss. If a partition merely has fewer replicas than the
-//! others of its topic, another tool may want that, so Tanist only alerts.
+//! Tanist does so only if the replica order that it has saved from before the failover proves the
+//! loss. If a partition merely has fewer replicas than the others of its topic, another tool may
+//! want that, so Tanist only alerts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,23 +24,23 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::settings::changeable::FAST_FAILOVER;
 
-/// How long replicas must be missing if no failure of their broker explains it. Another tool may be
-/// changing the topic step by step.
+/// How long replicas must be missing before Tanist gives them back, if no failure of their broker
+/// explains the loss. Another tool may be changing the topic step by step.
 const LOST_FOR: Duration = Duration::from_mins(2);
 
-/// How long a change that adds replicas counts as recent.
+/// How long a change that gave lost replicas back counts toward `RETURNS_MAX`.
 const REPEAT_AFTER: Duration = Duration::from_hours(1);
 
-/// How many recent changes may return replicas to one broker. The first one leaves out partitions
-/// that cannot move yet.
+/// How many changes may give lost replicas back to one broker within `REPEAT_AFTER`. Several can be
+/// needed, because a change leaves out the partitions that cannot move yet.
 const RETURNS_MAX: usize = 3;
 
-/// How often the partitions of the open incidents are checked.
+/// How often Tanist checks the partitions of open incidents for lost replicas.
 const RETURN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sets `act.fast_failover` to `never` if Kafka has responded to such a request in time and has
-/// still removed replicas. Returns whether it did. A person can take that back like every other
-/// change of a setting.
+/// Sets `act.fast_failover` to `never` if a fast failover has made Kafka remove replicas, although
+/// Kafka responded to the request in time. Returns whether it has changed the setting. A person can
+/// set it back like any other setting.
 pub(crate) fn switch_off_fast_failover(
     context: &StepContext<'_>,
     records: &mut RecordWriter,
@@ -98,8 +99,8 @@ pub(crate) struct LostReplicas {
 }
 
 impl LostReplicas {
-    /// Returns the request for all lost replicas of one broker, as soon as that broker is healthy.
-    /// `found` are the brokers with a failure.
+    /// Returns the request that gives one broker all its lost replicas back, as soon as that broker
+    /// is healthy. `found` has the brokers with a finding.
     pub(crate) fn request(
         &mut self,
         round: &DecisionContext<'_, '_>,
@@ -119,7 +120,8 @@ impl LostReplicas {
             .map(|broker| (broker, self.brokers.get(&broker).copied().unwrap_or(now)))
             .collect();
 
-        // A return after an earlier drain says nothing about this one.
+        // Look only at the changes since the oldest open outage began. An older return of the
+        // broker, for example after a drain, says nothing about this loss.
         let (_, oldest) = state.outages().next()?;
         let since = ChangeId(oldest.incident);
         for (&broker, &lost_since) in &self.brokers {
@@ -140,10 +142,12 @@ impl LostReplicas {
     }
 }
 
-/// Returns whether Tanist may make a request now. Changes before `since` do not count.
+/// Returns whether Tanist may request the return of lost replicas now. Changes before `since` are
+/// ignored.
 ///
-/// If such a change has failed or was rejected, people know about it. If it is needed again and
-/// again, another tool takes the replicas away.
+/// Tanist does not repeat a request that has failed or was rejected, because people know about it.
+/// It also gives up if the return is needed again and again, because another tool then takes the
+/// replicas away.
 fn may_request(request: &ChangeRequest, since: ChangeId, round: &DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
     let mut same = state

@@ -20,8 +20,8 @@ use tanist_observe::partition_health::is_in_sync;
 /// one.
 const REPEAT_AFTER: Duration = Duration::from_mins(10);
 
-/// Starts the promotion of the brokers that are due. It needs no approval, because the end was a
-/// part of the demotion.
+/// Starts the promotion of the brokers whose demotion has expired. It needs no approval, because
+/// the end time was a part of the demotion.
 pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
     end_overruled_promotions(round);
 
@@ -81,7 +81,8 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
         && is_in_sync(broker, &snapshot.metadata)
 }
 
-/// Returns whether a change is a promotion of this broker that is open or recently came to nothing.
+/// Returns whether a change is a promotion of this broker that is still open, or has recently ended
+/// without success.
 fn is_recent_attempt(change: &Change, broker: BrokerId, now: LogTime) -> bool {
     let ChangeRequest::Promote { brokers } = &change.plan.request else {
         return false;

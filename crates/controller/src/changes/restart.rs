@@ -1,4 +1,4 @@
-//! Watches a rolling restart, and stops it at the first surprise.
+//! Watches a rolling restart, and stops it as soon as something unexpected happens.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ use tanist_model::change::restart::{
 };
 use tanist_observe::partition_health::is_in_sync;
 
-/// A controller that runs fetches from the active one every 0.5 s. A restart takes several times as
-/// long.
+/// A Kafka controller counts as down if it has not fetched from the active controller for this
+/// long. A running one fetches every 0.5 s, and a restart takes several times as long.
 const CONTROLLER_DOWN_AFTER: Duration = Duration::from_millis(1500);
 
 pub(crate) fn open_restart(state: &State) -> Option<&Restart> {
@@ -29,7 +29,8 @@ pub(crate) fn open_restart(state: &State) -> Option<&Restart> {
         .filter(|restart| !restart.has_ended())
 }
 
-/// Records that processes have gone down or are back, and stops the restart after a surprise.
+/// Records that the restarted processes have gone down or are back, and stops the rolling restart
+/// if something unexpected has happened.
 pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
     let Some(restart) = open_restart(round.step.state) else {
         return;
@@ -59,7 +60,8 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
     }
 }
 
-/// Returns whether the reason to stop is a demotion for which Tanist is making a second plan.
+/// Returns whether the rolling restart would only stop because a demotion has left partitions
+/// behind, and Tanist is already planning that demotion again.
 fn awaits_new_plan(context: &StepContext<'_>, why: &RestartStop) -> bool {
     let RestartStop::NotDemoted(id) = why else {
         return false;

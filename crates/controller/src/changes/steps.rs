@@ -1,12 +1,12 @@
 //! Carries out requested changes, one after the other.
 //!
-//! Each step becomes a short plan, which takes the same way as a failover. While Kafka moves data,
-//! no plan runs, so a failover never waits. If a broker fails, the reassignments that stand in the
-//! way of its failover are cancelled, and no new ones begin for a while.
+//! Each step of a change becomes a short plan, which takes the same path as a failover. While Kafka
+//! moves data, no plan runs, so a failover never waits. If a broker fails, the reassignments that
+//! stand in the way of its failover are cancelled, and no new ones begin for a while.
 //!
-//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
-//! and new topics do not wait for it, nor do recoveries. A demotion passes a change that only waits
-//! for a follower.
+//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings,
+//! new topics and recoveries do not wait in that queue. A demotion overtakes a change that only
+//! waits for a follower.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -51,11 +51,12 @@ use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brok
 use tanist_model::settings::topic::MIN_ISR;
 use tanist_review::change_checked_as;
 
-/// How long a change waits for a broker that should get replicas. Most restarts take less.
+/// How long a change waits for a failed broker that should get replicas, before the change ends.
+/// Most restarts take less.
 const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
 
-/// How long a check against the house rules counts, and an approval that follows it. Rules can
-/// depend on the time of day, and people can change them.
+/// How long the check of a change against the house rules stays valid, and with it an approval that
+/// followed the check. Rules can depend on the time of day, and people can change them.
 const RULE_CHECK_LASTS: Duration = Duration::from_mins(10);
 
 /// Continues the changes that run, and ends those that too few people approved in time.
@@ -87,7 +88,8 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
         return None;
     }
 
-    // The next step and the end of a change can depend on any partition.
+    // Wait for metadata of the whole cluster, because the next step and the end of a change can
+    // depend on any partition.
     if snapshot.metadata_scope != ReadScope::Cluster {
         return None;
     }
@@ -124,9 +126,9 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
 
 /// Returns what a change waits for before it begins, if its topic is being changed in another way.
 ///
-/// Kafka accepts new partitions only with as many replicas as the existing ones. If both are
-/// approved, the replication factor therefore changes first. The other order would need a new plan
-/// with more reassignments, and so a new approval.
+/// Kafka accepts new partitions only with as many replicas as the existing ones. If more partitions
+/// and a new replication factor are both approved, the replication factor therefore changes first.
+/// The other order would need a new plan with more reassignments, and so a new approval.
 pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Option<ChangeWait> {
     if change.has_begun() {
         return None;
@@ -148,7 +150,8 @@ pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Opti
         return Some(ChangeWait::OtherChange(*id));
     }
 
-    // During a reassignment, Kafka counts the old and the new replicas.
+    // Add no partitions while the topic is being reassigned. Kafka then counts both the old and the
+    // new replicas, and expects that many for a new partition.
     let (topic, _) = change.plan.partition_total()?;
     let moving = context.observations.tracker.readings().moving_partitions();
     context
@@ -179,16 +182,17 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
         return false;
     }
 
-    // The reassignments may be its own, if Kafka's response to the first step was lost.
+    // Keep the plan if its reassignments are already running. The change may have started them
+    // itself, if Kafka's response to the first step was lost.
     let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
     !matches!(next, NextStep::Reassigning { .. })
 }
 
 /// Returns whether a change would give leadership to a broker that was demoted after it was planned.
 ///
-/// That happens while a change waits for its approval or for a follower, or during a pause, after
-/// which it begins again. A demotion or a promotion needs no new plan for that: it is about its own
-/// brokers, and [`plan_around_demotions`] spares the others.
+/// A broker can be demoted while a change waits for its approval or for a follower, or while the
+/// change is paused. A demotion or a promotion needs no new plan in that case: it is about its own
+/// brokers, and [`plan_around_demotions`] keeps the leadership away from the others.
 fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
     if change.plan.request.demotes_or_promotes() {
         return false;
@@ -201,10 +205,11 @@ fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
         .any(|leader| newly_demoted.contains(leader))
 }
 
-/// Returns the plan of a change, in which the moves of leaders keep newly demoted brokers last.
+/// Returns the plan of a change, adjusted so that brokers which were demoted since the planning
+/// stay last in the replica lists.
 ///
-/// If such a broker was to lead a partition, a demotion takes another successor. Otherwise the
-/// partition gets an empty list, so that the change skips it.
+/// If such a broker was meant to lead a partition, a demotion chooses another leader. Any other
+/// change skips the partition, which gets an empty replica list for that purpose.
 fn plan_around_demotions<'a>(
     change: &'a Change,
     round: &DecisionContext<'_, '_>,
@@ -242,8 +247,8 @@ fn plan_around_demotions<'a>(
     Cow::Owned(plan)
 }
 
-/// Ends a recovery whose approval no longer holds, or whose election another replica has won.
-/// Returns whether it did.
+/// Ends a recovery if its partitions have changed since the approval, or if Kafka has elected
+/// another replica than the planned one. Returns whether it has ended one.
 ///
 /// An election can take effect after its recovery was paused or has ended, for example because the
 /// best replica has failed. So the recovery that has begun last is watched until it is done.
@@ -289,10 +294,12 @@ fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
         .is_some_and(|memory| memory.is_backing_off(round.step.now.at))
 }
 
-/// Removes the throttle rates that a change had to leave on brokers, once these are back.
+/// Removes the throttle rates that a change could not remove because their brokers were down, once
+/// those brokers are back.
 fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
     let state = round.step.state;
-    // The rates may belong to this change by now.
+    // Wait while any change still has its throttle set. The rates on the brokers may belong to that
+    // change by now.
     if state.changes.values().any(|change| change.needs_cleanup) {
         return NextRequest::Waits;
     }
@@ -410,19 +417,22 @@ fn end_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change
 /// Returns the brokers whose recent failure makes a change wait. Only one plan runs at a time, so a
 /// step of the change could delay their failover.
 pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> BTreeSet<BrokerId> {
-    // A failed broker is the reason for a recovery.
+    // A recovery does not wait for failed brokers, because a failed broker is the very reason for
+    // it.
     if change.plan.request.is_recovery() {
         return BTreeSet::new();
     }
 
     let mut failed = just_failed(context);
-    // A demotion is a person's failover, and is as urgent as Tanist's own.
+    // A demotion does not wait for the failure of its own brokers. It is a failover by hand, and as
+    // urgent as Tanist's own.
     if let ChangeRequest::Demote { brokers, .. } = &change.plan.request {
         failed.retain(|broker| !brokers.contains(broker));
     }
 
-    // A lower minimum can end the outage, and cannot stop any writes. It does not wait for a broker
-    // that Kafka has fenced and taken out of all ISRs, if all partitions have a leader.
+    // Lowering `min.insync.replicas` can end the outage, and cannot stop any writes. So such a
+    // change does not wait for a broker that Kafka has fenced and taken out of all ISRs, provided
+    // that all partitions have a leader.
     if let Some(metadata) = context.metadata()
         && lowers_min_isr(&change.plan.request, metadata)
     {
@@ -438,7 +448,8 @@ pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> B
     failed
 }
 
-/// Stays true after Kafka has taken the new value, so that the change can end.
+/// Returns whether the request lowers a topic's `min.insync.replicas`. An equal value counts too,
+/// so that the result stays `true` after Kafka has applied the request, and the change can end.
 fn lowers_min_isr(request: &ChangeRequest, metadata: &ClusterMetadata) -> bool {
     let ChangeRequest::Setting {
         topic,
@@ -472,10 +483,11 @@ fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
         .collect()
 }
 
-/// Returns whether all reassignments must stop, because they use up a throttle that also names
-/// followers of a failover. These would stall for 30 s in their new leader epoch.
+/// Returns whether all reassignments must stop for the sake of a failover. They must if they use up
+/// a throttle that also applies to followers of the failed broker's partitions. Those followers
+/// would stall for 30 s in their new leader epoch.
 ///
-/// A broker that keeps failing does not count, or the change would never end.
+/// A broker that keeps failing is ignored, because the change would otherwise never end.
 fn would_reassignments_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
     let failed = failed_brokers(round.step.state)
         .filter(|broker| round.step.state.failure_count(*broker) <= 1)
@@ -490,8 +502,8 @@ fn would_reassignments_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
         .throttles_followers_beside(&failed)
 }
 
-/// Returns whether a reassignment keeps its partition from getting a failover, or goes to a failed
-/// broker.
+/// Returns whether a reassignment involves a failed broker. Either that broker is in the
+/// partition's ISR, so that the reassignment blocks its failover, or it is to get a new replica.
 fn depends_on(
     failed: &BTreeSet<BrokerId>,
     moved: &ReplicaChange,
@@ -568,9 +580,8 @@ enum StopReassignments {
     All,
 }
 
-/// Returns whether a partition keeps all complete replicas that it needs if the reassignment stops,
-/// because Kafka then deletes the new replicas. While others are missing, one of them may be the
-/// last spare one.
+/// Returns whether a reassignment can be cancelled safely. Kafka then deletes the new replicas, and
+/// while old replicas are down, a new one may be the last spare replica that has all records.
 ///
 /// Brokers that fail together get their incidents one after the other, and stay in the ISR for
 /// seconds. So a new replica that is in sync is deleted only while all old ones respond. Late
@@ -591,8 +602,8 @@ fn keeps_enough_replicas(
             && round.health.of(*broker).responds()
     };
 
-    // A new replica counts even if its broker has an incident, which stays open for minutes after
-    // the broker is back.
+    // A new replica in the ISR counts as complete even if its broker has an incident, because an
+    // incident stays open for minutes after the broker is back.
     let deletes_complete_replica = partition
         .isr
         .iter()
@@ -607,8 +618,8 @@ fn keeps_enough_replicas(
         .all(|broker| works(broker) && has_outlived(*broker, dead, round))
 }
 
-/// Returns whether a broker has responded since the last of these brokers failed. If it has failed
-/// at the same moment, its responses are not even late yet.
+/// Returns whether a broker has responded since the last of the `dead` brokers failed. Its health
+/// alone does not tell: if it has failed at the same moment, its responses are not even late yet.
 fn has_outlived(
     broker: BrokerId,
     dead: &BTreeSet<BrokerId>,
@@ -619,11 +630,12 @@ fn has_outlived(
         .all(|failed| responded_ago.is_some_and(|ago| ago < failed_ago(round.step, *failed)))
 }
 
-/// Returns the partitions whose replicas have another order than before the change. Kafka puts them
-/// into the order of the new list and leaves it so when the reassignment stops. Minutes later, it
-/// would elect other leaders.
+/// Returns the changes that restore the replica orders after a cancelled reassignment. Kafka puts
+/// the replicas into the order of the new list, and keeps that order when the reassignment stops.
+/// Minutes later, it would elect other leaders.
 fn reordered(change: &Change, state: &State, metadata: &ClusterMetadata) -> Vec<ReplicaChange> {
-    // If Kafka refuses the old order, removing the throttle matters more.
+    // Give up on the old orders once an attempt has failed. Kafka may refuse them, and removing the
+    // throttle matters more.
     if change.failed_attempts > 0 {
         return Vec::new();
     }
@@ -636,7 +648,7 @@ fn reordered(change: &Change, state: &State, metadata: &ClusterMetadata) -> Vec<
 
         let current = &partition.replicas;
         let is_reordered = *current != moved.from && has_same_brokers(current, &moved.from);
-        // A failback will restore the order from before a failover.
+        // Skip partitions that have had a failover, because the failback restores their order.
         let awaits_failback = state.original_orders.contains_key(&moved.partition);
         if is_reordered && !awaits_failback {
             restored.push(ReplicaChange {
@@ -694,8 +706,9 @@ fn next_part(
     }
 }
 
-/// Returns whether the elections after the last reassignment wait for a throttle, while the
-/// change's own one is still set. It must then go first, or the change would never end.
+/// Returns whether the change is blocked by its own throttle: only leader elections are left, and
+/// they wait for throttled followers. The throttle must then be removed first, or the change would
+/// never end.
 fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
     let is_throttled = change
         .blocking_followers()
@@ -709,8 +722,9 @@ fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
 
 /// Returns how many steps need not be sent again.
 ///
-/// A step counts as accepted even if its plan ended half way, for example after its first election.
-/// The other leaders would then stay where they are, although the change is reported as done.
+/// `steps_done` also counts a step whose plan ended half way, for example after its first election.
+/// Such a step must be sent again. Otherwise the remaining leaders would stay where they are,
+/// although the change is reported as done.
 fn steps_finished(change: &Change) -> usize {
     let accepted = usize::from(change.steps_done);
     let last = accepted.saturating_sub(1);
@@ -726,8 +740,8 @@ fn steps_finished(change: &Change) -> usize {
     }
 }
 
-/// Cancels the reassignments of a change. If the change no longer runs, then restores the replica
-/// orders and removes the throttle.
+/// Returns the next step in stopping a change. First its reassignments are cancelled. If the change
+/// is no longer running, further steps restore the replica orders and remove the throttle.
 fn next_part_of_stop(
     change: &Change,
     round: &DecisionContext<'_, '_>,
@@ -746,7 +760,8 @@ fn next_part_of_stop(
         .plan
         .replica_changes()
         .filter(|moved| is_being_reassigned(&moved.partition, snapshot))
-        // A removal that Kafka does not list has ended, whatever late metadata shows.
+        // A reassignment that only removes replicas has ended if Kafka no longer lists it, whatever
+        // late metadata shows.
         .filter(|moved| moved.adds_replicas() || snapshot.reassigning.contains(&moved.partition))
         .filter(|moved| stops_all || depends_on(&just_failed, moved, metadata))
         .filter(|moved| keeps_enough_replicas(moved, round, &dead))
@@ -757,7 +772,8 @@ fn next_part_of_stop(
         return NextPart::Send(ChangeStage::StopReassigning, step);
     }
 
-    // While a reassignment is kept because others are missing, its throttle must stay.
+    // Keep the throttle while a reassignment still runs. One may not have been cancelled, because
+    // other replicas of its partition are missing.
     let is_reassigning = change
         .plan
         .replica_changes()
@@ -788,7 +804,7 @@ fn next_part_of_stop(
 struct ReassignmentImpact {
     /// Other replicas have fallen behind, so no new reassignments may begin.
     disturb_others: bool,
-    /// Another reassignment throttle would be better.
+    /// The throttle rate that should replace the present one, if any.
     new_rate: Option<u64>,
     must_stop: bool,
 }
@@ -810,7 +826,7 @@ fn watch_reassignments(
         }
     };
 
-    // Replicas on a broker that keeps failing are behind for another reason.
+    // Do not blame the reassignment for lagging replicas on a broker that keeps failing.
     let unstable: BTreeSet<BrokerId> = round
         .step
         .state
@@ -923,9 +939,9 @@ fn send(
 
 /// Returns whether the language model lets a change start, or `None` while its answer is awaited.
 ///
-/// A change that people have approved is reviewed again only under house rules, and if it starts
-/// much later than its review or with a new plan. A rule that these people have waived does not
-/// hold it again.
+/// A change that people have approved is reviewed again only if house rules apply to it, and it
+/// starts much later than its review or with a new plan. A rule that the approvers have waived does
+/// not hold it back again.
 fn review_before_start(
     round: &mut DecisionContext<'_, '_>,
     id: ChangeId,
@@ -947,13 +963,14 @@ fn review_before_start(
     let proceed = ReviewOutcome::Proceed(ProceedReason::RequestedByPerson);
     let checked_at = change.reviewed_at.unwrap_or(approved_at);
     let is_recent = round.snapshot.taken_at.since(checked_at) < RULE_CHECK_LASTS;
-    // The old plan had other brokers, and rules can be about those.
+    // If a new plan has inherited the approval of an old one, check the house rules again. The old
+    // plan had other brokers, and rules can be about particular brokers.
     let has_kept_approval = change.replaces.is_some() && change.approvals_needed == 0;
     if !rules_apply || (is_recent && !has_kept_approval) {
         return Some(proceed);
     }
 
-    // The approval has answered the doubts of the earlier review.
+    // Ignore the earlier review, because people have approved the change in spite of its doubts.
     let unreviewed = Change {
         review: None,
         ..change.clone()
@@ -1033,8 +1050,8 @@ fn plan_of(
     plan_leader_moves(origin, &orders, round.snapshot, &round.step.options.policy)
 }
 
-/// Returns a follower that has the records, if the planned successor of a demoted broker lags. Any
-/// successor serves a demotion, and the lag can have begun after its plan was made.
+/// Returns another new leader that does not lag, if the planned successor of a demoted broker lags.
+/// A demotion works with any successor, and the lag can have begun after its plan was made.
 fn substitute_for_lagging(
     moved: &ReplicaChange,
     demoted: &BTreeSet<BrokerId>,

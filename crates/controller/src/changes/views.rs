@@ -61,7 +61,8 @@ fn reassignment_progress(
     ))
 }
 
-/// A deleted partition has nothing left to move.
+/// Returns whether the partition has its new replicas, and all are in sync. A deleted partition
+/// counts as reassigned.
 fn is_reassigned(moved: &ReplicaChange, metadata: Option<&ClusterMetadata>) -> bool {
     let Some(metadata) = metadata else {
         return false;
@@ -81,7 +82,7 @@ fn waits_for(
     id: Option<ChangeId>,
     change: &Change,
 ) -> Option<ChangeWait> {
-    // People can always change Tanist itself.
+    // A change of Tanist's own settings never waits, not even during a pause or in mode `observe`.
     if change.plan.tanist_setting().is_some() {
         return None;
     }

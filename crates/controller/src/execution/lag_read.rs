@@ -1,6 +1,7 @@
-//! Reads the log end offsets of a step's partitions just before it replaces leaders that still take
-//! records. A follower can have fallen behind since the regular readings. Before a planned move, it
-//! also reads whether these leaders have the newest metadata.
+//! Reads the log end offsets of a step's partitions just before the step replaces leaders that
+//! still accept writes. A follower can have fallen behind since the regular readings. Before a
+//! planned move, such as a failback, the read also checks whether the old leaders have the newest
+//! metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +18,16 @@ pub(super) struct LagRead {
     pub(super) began_at: Timestamp,
     /// Each partition with its old and its new leader.
     elections: Vec<(PartitionId, BrokerId, BrokerId)>,
-    /// The whole ISRs, if a person has accepted a loss. Another follower may have caught up since.
+    /// All ISR members of the partitions, if a person has accepted a loss of records. They are read
+    /// too, because another follower may have caught up since the approval.
     rivals: Vec<(PartitionId, BrokerId)>,
     /// The old leaders whose metadata lag is read too.
     lag_wanted: BTreeSet<BrokerId>,
 }
 
 impl LagRead {
-    /// Asks the ISRs. Returns `None` if the step replaces no such leader.
+    /// Asks the ISR members of the step's partitions for their log end offsets. Returns `None` if
+    /// the step replaces no leader that still accepts writes.
     pub(super) fn begin(
         context: &mut StepContext<'_>,
         plan: &Plan,
@@ -84,8 +87,9 @@ impl LagRead {
         })
     }
 
-    /// Returns whether the old and the new leaders and their rivals have responded, or are not
-    /// worth waiting for. People move leadership away from slow brokers, so these get some seconds.
+    /// Returns whether the read is over: each broker that matters has responded or cannot be
+    /// reached, or the time is up. Slow brokers get some seconds, because they are the ones from
+    /// which people move leadership away.
     pub(super) fn has_ended(&self, context: &StepContext<'_>) -> bool {
         if context.now.at.since(self.began_at) >= LOG_END_OFFSET_INTERVAL {
             return true;
@@ -120,7 +124,8 @@ impl LagRead {
     }
 
     fn has_response(&self, context: &StepContext<'_>, id: &PartitionId, broker: BrokerId) -> bool {
-        // This node may have been suspended since the response.
+        // A response must also be recent, because this node may have been suspended since it
+        // arrived.
         let oldest = self
             .began_at
             .max(context.now.at.minus(LOG_END_OFFSET_INTERVAL));

@@ -1,8 +1,9 @@
 //! Counts the records that the elections of a plan have deleted.
 //!
-//! New records soon take the offsets of deleted ones. But the end of the old leader's epoch in the
-//! new leader's log does not move (KIP-101), and all that the old leader had beyond it is gone. That
-//! is a lower bound, because the old leader may have written more after its last reading.
+//! New records soon take the offsets of deleted ones, so the log end offset does not show the loss.
+//! But the end of the old leader's epoch in the new leader's log does not move (KIP-101), and all
+//! records that the old leader had beyond that offset are gone. The count is a lower bound, because
+//! the old leader may have written more after its last reading.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ struct ReplacedLog {
 }
 
 impl LossCount {
-    /// Notes the partitions whose new leaders lack records just before their step.
+    /// Just before a step is sent, notes the partitions whose new leader may lack records of the
+    /// old one.
     pub(super) fn begin_step(&mut self, step: &Step, snapshot: &Snapshot, readings: &Readings) {
         for election in step.elections(&snapshot.metadata) {
             let id = election.partition;
@@ -69,7 +71,8 @@ impl LossCount {
         }
     }
 
-    /// Keeps the elections that Kafka may have carried out.
+    /// When a step has ended, keeps the elections that Kafka may have carried out, so that their
+    /// losses get counted.
     pub(super) fn finish_step(&mut self, status: &StepStatus) {
         self.sending.retain(|id, _| match status {
             StepStatus::Done { applied, .. } => applied.contains(id),
@@ -82,7 +85,8 @@ impl LossCount {
         self.uncounted.is_empty()
     }
 
-    /// Sends the open questions. A broker responds only once it leads.
+    /// Asks each new leader where the old leader's epoch ends in its log, for all elections that
+    /// are not counted yet. A broker can answer only once it leads.
     pub(super) fn ask(&self, effects: &mut Vec<Effect>) {
         let mut by_leader: BTreeMap<BrokerId, BTreeMap<_, _>> = BTreeMap::new();
         for (id, log) in &self.uncounted {
@@ -116,7 +120,8 @@ impl LossCount {
         self.deleted_in(self.deleted.keys().copied().collect())
     }
 
-    /// Returns the share of each further broker that the plan has replaced.
+    /// For a plan that covers several failed brokers, returns the deleted records of each
+    /// additional broker.
     pub(super) fn deleted_of_also_failed(&self, plan: &Plan) -> BTreeMap<BrokerId, RecordsAtRisk> {
         let mut shares = BTreeMap::new();
         for &broker in plan.also_failed.keys() {

@@ -1,4 +1,5 @@
-//! What Kafka shows of a plan: whether its steps had their effects, and how the plan ended.
+//! Checks in Kafka's metadata whether the steps of a plan have had their effects, and derives how
+//! the plan ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +18,13 @@ use tanist_model::kafka::metadata::{
     BrokerState, ClusterMetadata, Partition, PartitionSet, has_same_brokers,
 };
 
-/// The effects of sent steps that a read-back does not show.
+/// The effects of sent steps that are missing in the metadata that was read afterwards.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct MissingEffects {
-    /// They may still appear. By step; the set is empty for a step that changes a whole broker.
+    /// The partitions in which a step's effect may still appear, by step number. The set is empty
+    /// for a step that changes a whole broker.
     pub(super) pending: BTreeMap<u16, PartitionSet>,
-    /// They will not appear, for these reasons.
+    /// The partitions in which a step's effect will not appear, by step number and reason.
     pub(crate) refused: BTreeMap<(u16, StepRefusal), PartitionSet>,
 }
 
@@ -62,7 +64,8 @@ impl MissingEffects {
         merged
     }
 
-    /// Adds partitions that lack the effect of a step. `refusal` returns why it will not appear.
+    /// Adds partitions that lack the effect of a step. For each, `refusal` returns why the effect
+    /// will never appear, or `None` if it still may.
     fn add(
         &mut self,
         step: u16,
@@ -94,9 +97,9 @@ fn add_partitions<K: Ord>(
 
 /// Returns which effects of the sent steps are missing in the metadata.
 ///
-/// The last step that changes a partition determines its expected state. Partitions that Kafka
-/// refused count only if they have lost a replica: Kafka can accept the first list of a fast
-/// failover, and refuse the others.
+/// The last step that changes a partition determines its expected state. A partition that Kafka has
+/// refused is reported only if it has lost a replica. That can happen because a fast failover sends
+/// several replica lists, and Kafka can accept the first and refuse the others.
 pub(super) fn missing_effects(
     sent: &[(&Step, &StepStatus)],
     metadata: &ClusterMetadata,
@@ -125,7 +128,8 @@ pub(super) fn missing_effects(
         let (_, unchanged) = split_by_effect(step, metadata);
         let lacking = unchanged.iter().filter(|id| match refusal_of(id, status) {
             None => !checked.contains(id),
-            // It was left out, or its removal was cancelled.
+            // Expect no effect: the partition was left out of the request, or the removal of its
+            // replica was cancelled.
             Some(StepRefusal::Stale) => false,
             Some(_) => lasting_difference(step, *id, metadata) == Some(StepRefusal::ReplicaLost),
         });
@@ -141,11 +145,11 @@ pub(super) fn missing_effects(
     missing
 }
 
-/// Returns why a partition will not get the planned replicas, if it has other ones since the
-/// decision.
+/// Returns why a partition will never get the planned replicas, if its replicas have changed in
+/// another way since the decision.
 ///
-/// If somebody else has moved it, nothing is wrong. If it has only lost replicas, the step must not
-/// count as done, because Tanist's own request may be the reason.
+/// If somebody else has moved the partition, nothing is wrong. If it has only lost replicas, the
+/// step must not count as done, because Tanist's own request may have caused that.
 fn lasting_difference(
     step: &Step,
     id: PartitionId,
@@ -179,7 +183,8 @@ fn lasting_difference(
     }
 }
 
-/// Returns a refusal if an election has taken place, although the best replica does not lead.
+/// For a recovery whose planned replica does not lead: returns a refusal if the leader epoch has
+/// risen, because the election is then over.
 fn lost_election(recovery: &PartitionRecovery, metadata: &ClusterMetadata) -> Option<StepRefusal> {
     let partition = metadata.partitions.get(&recovery.partition)?;
     (partition.leader_epoch > recovery.leader_epoch).then_some(StepRefusal::NotConfirmed)
@@ -227,11 +232,12 @@ fn split_by_effect(step: &Step, metadata: &ClusterMetadata) -> (PartitionSet, Pa
     )
 }
 
-/// Returns whether a partition has the replicas of a move, as metadata shows it that is newer than
+/// Returns whether a partition has the planned replica order, in metadata that is not older than
 /// the plan.
 fn has_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
     let is_newer = match &step.action {
-        // The request always raises the leader epoch.
+        // The request of a fast failover always raises the leader epoch, so metadata with the old
+        // epoch predates it.
         Action::RemoveFromIsr { .. } => partition.leader_epoch > moved.leader_epoch,
         _ => moved.is_not_newer_than(partition),
     };
@@ -243,7 +249,8 @@ fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
         return true;
     }
 
-    // If the request was repeated, its second order counts.
+    // If the request of a fast failover was repeated, the partition can end with the request's
+    // second replica order. Accept that order too.
     let Action::RemoveFromIsr { broker, .. } = &step.action else {
         return false;
     };
@@ -266,7 +273,9 @@ pub(crate) fn reconciled_outcome(
 ) -> Outcome {
     let mut steps: Vec<StepOutcome> = Vec::new();
     for step in &plan.steps {
-        // Before the plan, the order was the one that a later step restores.
+        // If the previous step was not sent, a step that depends on it was not sent either. The
+        // metadata cannot tell: such a step may restore the replica order that the partition had
+        // before the plan.
         let follows = if step.when == StepCondition::AfterPreviousStep {
             steps.last()
         } else {
@@ -296,15 +305,17 @@ pub(crate) fn reconciled_outcome(
         open_requests,
     };
 
-    // Only the earlier trio leader knew how much of the limit its elections have used.
+    // Assume that the elections have used up the whole shared limit for missing records. Only the
+    // earlier trio leader knew the real number.
     if outcome.changed_something() && plan.elections().next().is_some() {
         outcome.excess_records = EXCESS_RECORDS_MAX;
     }
     outcome
 }
 
-/// Returns the fast failovers that an earlier trio leader may have sent, one for each failed
-/// broker. Only that trio leader knew through which broker, and whether Kafka has responded.
+/// Returns the fast failover requests that an earlier trio leader may have left open, one for each
+/// failed broker. Only that trio leader knew through which broker it sent them, and whether Kafka
+/// has responded. So any other broker may still hold them.
 fn possible_requests(plan: &Plan, metadata: &ClusterMetadata) -> Vec<OpenRequest> {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let held_by: BTreeSet<BrokerId> = metadata
@@ -347,7 +358,8 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
                     .any(|(why, _)| *why == StepRefusal::NotConfirmed);
                 has_unconfirmed |= unconfirmed;
                 has_done |= !unconfirmed || !applied.is_empty();
-                // Partitions that have changed since the decision are left to the next plan.
+                // A partition that has changed since the decision is no failure of the step. It is
+                // left to the next plan.
                 has_failed |= refused.iter().any(|(why, _)| *why != StepRefusal::Stale);
             }
             StepStatus::NoResponse | StepStatus::NotConfirmed => return OutcomeStatus::Unknown,
@@ -369,10 +381,12 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
 /// Returns the result of a step that may have been sent, according to the metadata.
 fn observed_status(step: &Step, metadata: &ClusterMetadata) -> StepStatus {
     match &step.action {
-        // The change itself finds out how far it got, and only the earlier trio leader knows
-        // whether it has run a command.
+        // The metadata does not show the result of these steps. A change finds out by itself how
+        // far it got, and only the earlier trio leader knew whether it has run the isolation
+        // command.
         Action::Change(_) | Action::Isolate { .. } => StepStatus::NoResponse,
-        // A broker without partitions may only be fenced, so its registration has to show it.
+        // Judge by the broker's registration. That the broker has no partitions proves nothing,
+        // because it may only be fenced.
         Action::Unregister { broker } => {
             match metadata.brokers.get(broker).map(|broker| broker.state) {
                 Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
@@ -387,8 +401,9 @@ fn observed_status(step: &Step, metadata: &ClusterMetadata) -> StepStatus {
         | Action::ElectPreferred { .. } => {
             let (changed, unchanged) = split_by_effect(step, metadata);
 
-            // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by
-            // chance.
+            // A new replica order proves that the step was sent, because only Tanist reorders
+            // replicas. New leaders alone do not: Kafka's own failover can elect the planned ones
+            // by chance.
             let moves = step.action.moves();
             let reorders = moves
                 .iter()

@@ -1,8 +1,8 @@
 //! Judges whether a broker that has failed can lead again.
 //!
-//! A canary partition is part of the broker's replicated status, and not of the plan that moved it.
-//! So it is still judged if that plan gives way to a failover, or if another node becomes the trio
-//! leader.
+//! A canary partition is stored in the broker's replicated status, and not with the plan that moved
+//! it. So Tanist still judges the canary partition if that plan gives way to a failover, or if
+//! another node becomes the trio leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +21,8 @@ use tanist_model::failover::observation::ProbeRequest;
 use tanist_model::kafka::metadata::Partition;
 use tanist_observe::readings::{IDLE_AFTER, Readings};
 
-/// Records what the evidence changes about each broker with an outage. `failing` are the brokers
-/// with a finding.
+/// Records the progress of each broker with an outage, for example that it has recovered or that
+/// its canary partition has failed. `failing` has the brokers with a finding.
 pub(crate) fn record_transitions(round: &mut DecisionContext<'_, '_>, failing: &[BrokerId]) {
     for (broker, status) in &round.step.state.brokers {
         let Some(outage) = &status.outage else {
@@ -71,8 +71,8 @@ fn next_transition(
         return Some(Transition::Recovered);
     }
 
-    // A suspected broker leads after a failed canary partition, or if its failover never ran.
-    // Followers that fetch from it then clear it too.
+    // A suspected broker can still lead partitions: after a failed canary partition, or if its
+    // failover never ran. If followers then fetch from it, that clears the suspicion too.
     let suspected_at = *status.suspicions.values().max()?;
     let suspected_for = round.snapshot.taken_at.since(suspected_at);
     let since = round.step.now.at.minus(suspected_for);
@@ -82,8 +82,9 @@ fn next_transition(
 
 /// Returns the result of a canary partition, or `None` while it has none.
 ///
-/// A failure of the broker stalls producers too: their new requests wait behind an old one for up
-/// to 30 s. So for a suspected broker, a log that stops growing is no reason to pass.
+/// A suspected broker does not pass just because the log has stopped growing and there is nothing
+/// to fetch. Its failure stalls producers too: their new requests wait behind an old one for up to
+/// 30 s.
 fn judge_canary(
     round: &mut DecisionContext<'_, '_>,
     broker: BrokerId,
@@ -160,7 +161,8 @@ fn log_end_offset(readings: &Readings, replica: BrokerId, id: PartitionId) -> Op
     Some(end.offset)
 }
 
-/// A follower that has failed itself says nothing about its leader.
+/// Returns the in-sync followers that have no finding. If a follower has failed itself, its missing
+/// fetches say nothing about the leader.
 fn working_followers(partition: &Partition, failing: &[BrokerId]) -> Vec<BrokerId> {
     partition
         .isr
@@ -170,8 +172,8 @@ fn working_followers(partition: &Partition, failing: &[BrokerId]) -> Vec<BrokerI
         .collect()
 }
 
-/// Returns whether all working followers of one of its partitions have fetched from a leader since
-/// this time.
+/// Returns whether the broker leads a partition from which all working followers have fetched since
+/// the given time.
 fn is_fetched_from(
     round: &DecisionContext<'_, '_>,
     leader: BrokerId,

@@ -16,7 +16,8 @@ use tanist_observe::partition_health::is_in_sync;
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
-/// Decides about the outages whose broker has no finding any more.
+/// Handles the brokers that still have an outage, but no finding any more: gives their leadership
+/// back, or closes their incident.
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (broker, outage) in state.outages() {
@@ -32,12 +33,13 @@ pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId])
     }
 }
 
-/// Returns whether a leader's writes were stuck because of one follower, which Kafka has dropped
-/// before any election. The incident then has nothing to offer or to restore, and would send people
-/// to a healthy broker. The alert about the partitions names the follower.
+/// Returns whether a leader's writes were stuck only because of one follower, and Kafka has dropped
+/// that follower from the ISR before any election. The leader's incident can then be closed: it has
+/// nothing to restore, and would send people to a healthy broker. The alert about the partitions
+/// names the follower.
 ///
-/// The leader needs no canary partition: it still leads, and these waits were the only sign against
-/// it.
+/// The leader needs no canary partition. It still leads, and the stuck writes were the only sign
+/// that it had failed.
 fn has_only_waited_for_follower(
     round: &DecisionContext<'_, '_>,
     leader: BrokerId,
@@ -71,8 +73,9 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotReplicated));
     }
 
-    // An open request can last for 30 minutes, and the outage cannot end before it does. A plan
-    // for thousands of partitions in each round would only slow this node down.
+    // Do not plan the failback again while the open requests that blocked it are still open. A fast
+    // failover's request can stay open for 30 minutes, and planning thousands of partitions in each
+    // round would only slow this node down.
     if are_still_open(&outage.held_by_requests, status) && is_stable(broker, snapshot, policy) {
         return record_waiting(round, id, Inaction::Held(outage.held_by_requests.clone()));
     }
@@ -85,9 +88,11 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         Restored::ByOperator => Resolution::Undone,
     };
 
-    // Until all its replicas are in sync, the loss of another broker can stop partitions.
+    // Keep the incident open until all the broker's replicas are in sync. Until then, the loss of
+    // another broker can stop partitions.
     let is_in_sync = is_in_sync(broker, &snapshot.metadata);
-    // An operator's undo leaves out the partitions whose order is right already.
+    // Nothing is left to restore if no old replica orders are saved. After an operator's undo, some
+    // can still be saved, because an undo leaves out the partitions whose order is right already.
     if original.is_empty()
         || (restored == Restored::ByOperator && is_all_restored(&original, snapshot))
     {
@@ -106,13 +111,15 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
     }
 
     match plan_failback(broker, id, &original, snapshot, policy) {
-        // A failover waits for new metadata too. A failback that did not would always get the next
-        // turn.
+        // Wait for metadata that is newer than the last plan, as a failover does. A failback that
+        // did not wait would always run before a pending failover.
         Ok(_) if round.predates_last_plan() => {}
         Ok(plan) => {
             let proposal = Proposal::guarded(plan, snapshot, policy);
 
-            // An objection of the guard says more, such as how many records the broker lacks.
+            // A broker that fetches slowly gets no failback yet. But if the guard holds the plan
+            // anyway, record its objection instead, which says more, such as how many records the
+            // broker lacks.
             let is_held = matches!(proposal.ruling(), Some(GuardRuling::Held(_)));
             if !is_held && fetches_later_than_most(broker, snapshot) {
                 record_waiting(round, id, Inaction::NoPlan(NoPlan::Slow));
@@ -123,7 +130,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected)
             if !is_in_sync || awaits_lost_replicas(round, broker) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
-            // Kafka or an operator may have restored the leaders.
+            // Count it as a failback too if Kafka or an operator has restored the old leaders.
             let exists = original
                 .iter()
                 .flat_map(|original| original.partitions.iter())
@@ -142,7 +149,8 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
     }
 }
 
-/// Returns whether the guard has objected to requests, and all of them are still open.
+/// Returns whether the guard's only objections are open fast failover requests, and all of those
+/// are still open.
 fn are_still_open(objections: &[Objection], status: &BrokerStatus) -> bool {
     if objections.is_empty() {
         return false;
@@ -157,8 +165,8 @@ fn are_still_open(objections: &[Objection], status: &BrokerStatus) -> bool {
     })
 }
 
-/// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a
-/// proof.
+/// Closes the incident, unless the broker is suspected, so that Tanist cannot tell whether it is
+/// repaired. The incident and its alert then stay until the broker has proved that it works.
 fn close_unless_suspected(
     round: &mut DecisionContext<'_, '_>,
     id: IncidentId,
@@ -172,9 +180,9 @@ fn close_unless_suspected(
     }
 }
 
-/// Returns whether partitions lack replicas that they had before the broker's failover. Its outage
-/// then lasts, because Tanist would forget them. After a day without them, people are taken to want
-/// that.
+/// Returns whether partitions lack replicas that they had before the broker's failover. The outage
+/// then stays open, because Tanist would forget those replicas when it ends. After the broker has
+/// been healthy for a day, Tanist assumes that people do not want them back.
 fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
     let state = round.step.state;
     let is_recent = healthy_for(broker, round.snapshot)

@@ -1,4 +1,5 @@
-//! What the trio leader remembers about an incident. The next one starts without it.
+//! What the trio leader remembers about an incident in its own memory. It is not replicated, so the
+//! next trio leader starts without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,11 +19,13 @@ use tanist_model::failover::review::Review;
 /// The first and the longest pause after a plan that changed nothing. The pause doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
 
-/// The same if Kafka refused a step. Usually, a person has to grant a missing permission.
+/// The first and the longest pause after a plan in which Kafka refused a step. Usually, a person
+/// has to grant a missing permission.
 const BACKOFF_REFUSED: (Duration, Duration) = (BACKOFF.0, Duration::from_secs(60));
 
-/// The same if a failback has used an attempt. It is not urgent, and the cause should pass before
-/// the attempts are used up.
+/// The first and the longest pause after a failback that has used one of its limited attempts. A
+/// failback is not urgent, and the cause of the trouble should pass before all attempts are used
+/// up.
 const BACKOFF_FAILBACK: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(240));
 
 /// When a reason for not acting is recorded again, counted from its first audit record.
@@ -32,10 +35,12 @@ const REPEAT_AFTER: [Duration; 3] = [
     Duration::from_hours(1),
 ];
 
-/// How often it is recorded after that.
+/// How often a reason for not acting is recorded again once the times in `REPEAT_AFTER` have
+/// passed.
 const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
 
-/// A shorter time without action adds nothing to the other audit records of a closed incident.
+/// When an incident is closed, its last rounds without action get an audit record only if they
+/// lasted at least this long. A shorter time adds nothing to the other records.
 const UNWRITTEN_MIN: Duration = Duration::from_secs(1);
 
 /// The memories of all incidents.
@@ -46,10 +51,11 @@ pub(crate) type IncidentMemories = BTreeMap<IncidentId, IncidentMemory>;
 pub(crate) struct IncidentMemory {
     /// Limits how often "did not act" is recorded.
     pub(super) inaction: Option<InactionLog>,
-    /// No plan runs before this time, because the last one changed nothing. With the length of the
-    /// pause.
+    /// The end and the length of the pause after a plan that changed nothing. No plan runs during
+    /// that pause.
     backoff: Option<(Timestamp, Duration)>,
-    /// The pause after a failback. It holds only failbacks, because the broker can fail again.
+    /// The end and the length of the pause after a failback. It delays only failbacks, because the
+    /// broker can fail again and need a failover.
     failback_backoff: Option<(Timestamp, Duration)>,
     /// The last plan, when it ended, and for how long after that it must not run again.
     last_plan: Option<(PlanDigest, Timestamp, Duration)>,
@@ -57,15 +63,16 @@ pub(crate) struct IncidentMemory {
     pub(super) would_act_at: Option<Timestamp>,
     /// Since when this trio leader has seen the broker lead its canary partition.
     pub(super) canary_watched_since: Option<Timestamp>,
-    /// When it next reads the log end offsets of that partition. Each response can cause a decision
-    /// round.
+    /// When the trio leader next reads the log end offsets of the canary partition. The reads are
+    /// spaced out, because each response can cause a decision round.
     pub(super) canary_probe_due_at: Timestamp,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the
     /// incident is closed.
     pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,
-    /// Since when a plan waits for its review, and when it last did.
+    /// When a plan began to wait for its review, and when it was last seen waiting.
     pub(crate) awaits_review: Option<(Timestamp, Timestamp)>,
-    /// Only for a change that moves data under a limit.
+    /// Watches whether a throttled reassignment disturbs other replicas. Set only for a change that
+    /// has a throttle.
     pub(crate) throttle: Option<ThrottleWatch>,
 }
 
@@ -73,22 +80,25 @@ pub(crate) struct IncidentMemory {
 #[derive(Debug, Clone)]
 pub(crate) struct ReviewRequest {
     pub(crate) requested_at: Timestamp,
-    /// `None` for other plans, which get one review for each digest.
+    /// Identifies the failover that is reviewed. `None` for other plans, which get one review for
+    /// each digest.
     pub(super) failover: Option<FailoverChoice>,
     /// The answer, once it has arrived.
     pub(crate) review: Option<Review>,
 }
 
-/// What the review of a failover depends on. The plan itself is made anew in each round, and gets
-/// another digest with each new diagnosis. The model would never catch up with that.
+/// The properties of a failover that its review depends on. Plans that agree in them share one
+/// review. The plan's digest cannot serve for that: it changes with each new diagnosis, faster than
+/// the language model answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FailoverChoice {
-    /// Tells the failures of an incident apart.
+    /// When the broker failed. This tells several failures in one incident apart.
     pub(super) failed_at: LogTime,
     pub(super) failed: BTreeSet<BrokerId>,
     pub(super) new_leaders: BTreeSet<BrokerId>,
     pub(super) risk: Risk,
-    /// The plan for the other topics then needs a review too.
+    /// Whether the plan covers only the busy topics. The later plan for the other topics then needs
+    /// a review of its own.
     pub(super) has_only_busy_topics: bool,
 }
 
@@ -104,9 +114,9 @@ impl IncidentMemory {
         self.is_backing_off(now) || (is_failback && failbacks_wait)
     }
 
-    /// Returns whether exactly this plan has just run. The brokers' metadata is then late, however
-    /// recently it was read, and the same request would meet a state that Tanist does not know. Newer
-    /// metadata gives another plan, which does not wait.
+    /// Returns whether exactly this plan has just run. If the same plan comes up again, the
+    /// brokers' metadata is late, however recently it was read. Sending the plan again would meet a
+    /// state that Tanist does not know. Newer metadata gives another plan, which does not wait.
     pub(crate) fn has_just_run(&self, plan: PlanDigest, now: Timestamp) -> bool {
         self.last_plan
             .is_some_and(|(last, ended_at, pause)| last == plan && now.since(ended_at) < pause)
@@ -116,7 +126,9 @@ impl IncidentMemory {
         let (min, max) = BACKOFF;
         let is_failover = matches!(plan.origin, Origin::Finding { .. });
         let pause = match self.last_plan {
-            // Late metadata must not use up the few moves of a partition.
+            // After a successful failover, block the same plan for the longest time. Late metadata
+            // could make Tanist repeat it, and so use up the two moves that a partition gets in one
+            // outage.
             _ if outcome.status == OutcomeStatus::Done && is_failover => max,
             Some((last, _, pause)) if last == outcome.plan => pause.saturating_mul(2).min(max),
             _ => min,
@@ -170,8 +182,9 @@ impl IncidentMemory {
             None => min,
         };
 
-        // A plan that has waited in vain for Kafka's controller has had its pause. The next one
-        // should be waiting already when a new controller is elected.
+        // If the plan changed nothing, count the pause from its start. A plan that has waited in
+        // vain for Kafka's controller has then had its pause, and the next one is already waiting
+        // when a new controller is elected.
         let since = if outcome.changed_nothing() {
             began_at
         } else {
@@ -197,8 +210,8 @@ pub(super) struct InactionLog {
     reason: Inaction,
     reason_since: Timestamp,
     last_round_at: Timestamp,
-    /// How many rounds no audit record covers yet, and since when. Rounds before a plan do not
-    /// count.
+    /// How many rounds without action no audit record covers yet, and since when. The count begins
+    /// anew when a plan has changed something.
     rounds_unwritten: u64,
     unwritten_since: Timestamp,
     /// When the last audit record was written, and when the last one with a new reason.
@@ -302,7 +315,8 @@ impl InactionLog {
             .is_some_and(|written| written.same_kind(why))
     }
 
-    /// Returns the audit record for the rounds since the last one, when the incident is closed.
+    /// When the incident is closed, returns the audit record for the rounds without action that are
+    /// not recorded yet. `None` if they are too few to matter.
     pub(super) fn last_record(self) -> Option<Body> {
         let duration = self.last_round_at.since(self.unwritten_since);
         if self.rounds_unwritten <= 1 || duration < UNWRITTEN_MIN {

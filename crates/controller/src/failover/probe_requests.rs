@@ -20,7 +20,8 @@ const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// broker has responded by then.
 const METADATA_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
-/// In a large cluster, it waits this long for each partition. Requests would pile up otherwise.
+/// In a large cluster, the trio leader waits this long per partition for requested metadata before
+/// it asks again. Requests would pile up otherwise.
 const METADATA_WAIT_PER_PARTITION: Duration = Duration::from_micros(10);
 
 /// The extra probes that the trio leader requested last.
@@ -37,7 +38,7 @@ pub(crate) struct ProbeRequests {
 }
 
 impl ProbeRequests {
-    /// Requests what a decision on this snapshot lacks.
+    /// Requests the extra probes that a decision on this snapshot needs.
     pub(crate) fn send(
         &mut self,
         context: &mut StepContext<'_>,
@@ -54,8 +55,8 @@ impl ProbeRequests {
         !self.metadata_requested_at.is_empty() || self.awaits_partitions
     }
 
-    /// Keeps the readings fresh on which the next plans depend: those of a failed broker until its
-    /// failback, and those of the whole cluster during a change.
+    /// Keeps the readings fresh that the next plans need. These are the partitions of a failed
+    /// broker until its failback, and those of the whole cluster during a change.
     fn watch_partitions(
         &mut self,
         context: &mut StepContext<'_>,
@@ -70,7 +71,8 @@ impl ProbeRequests {
                 .is_some_and(|found| found.kind.needs_failover())
         });
         for (broker, outage) in state.outages() {
-            // A person can isolate a broker that only lags.
+            // A broker that only lags in the metadata log can get a plan too, because a person can
+            // have it isolated.
             let may_get_plan = outage.cause.needs_failover()
                 || outage.cause == FindingKind::MetadataLagging
                 || outage.has_had_plan();
@@ -125,9 +127,9 @@ impl ProbeRequests {
 
     /// Requests the metadata that shows whether a broker has crashed or was shut down.
     ///
-    /// A node requests it by itself when a broker refuses its connection. The trio leader requests
-    /// it if the other nodes saw the failure first, or if the response was lost. Each request goes
-    /// to other brokers than the last one.
+    /// Each node requests that metadata by itself when a broker refuses its connection. The trio
+    /// leader requests it here if the other nodes saw the failure first, or if the response was
+    /// lost. Each request goes to other brokers than the last one.
     fn request_metadata(
         &mut self,
         context: &mut StepContext<'_>,
@@ -148,7 +150,8 @@ impl ProbeRequests {
         }
 
         self.metadata_retries = if self.metadata_requested_at.is_empty() {
-            // The request that this node sent when it saw the failure was the first.
+            // If this node saw the failure itself, it has already sent one request, so this is a
+            // retry.
             let saw_failure = awaited
                 .iter()
                 .any(|broker| unreachable_for_me(*broker, context, snapshot).is_some());
@@ -222,12 +225,14 @@ fn tracker_has_requested(
         return false;
     };
 
-    // Metadata from before the failure does not help.
+    // A request that was sent before the broker became unreachable does not count, because its
+    // metadata cannot show the failure.
     requested_ago < metadata_request_interval(snapshot)
         && requested_ago <= health.of(broker).unreachable_for
 }
 
-/// Returns for how long this node's view of a broker is unchanged, if it calls it unreachable.
+/// Returns how long ago this node's own view of the broker last changed, if this node sees the
+/// broker as unreachable.
 fn unreachable_for_me(
     broker: BrokerId,
     context: &StepContext<'_>,

@@ -1,5 +1,6 @@
-//! Asks the language model for reviews. Plans that can wait do so for some seconds, and a doubt
-//! leaves them to a person. A failover waits only if the operator has set `llm.failover_waits`.
+//! Asks the language model for reviews. A plan that is not urgent waits some seconds for its
+//! review, and is left to a person if the model has a doubt. A failover waits only if the operator
+//! has set `llm.failover_waits`.
 
 use std::time::Duration;
 
@@ -25,38 +26,40 @@ use tanist_review::{
     build_brief, build_change_brief, change_checked_as, hindsight, new_leaders, plan_checked_as,
 };
 
-/// How many questions are remembered. In observe mode, the best leaders can change all the time.
+/// How many review requests are remembered for one incident. In mode `observe`, the best leaders
+/// can change all the time, and with them the plan.
 const REVIEWS_MAX: usize = 64;
 
-/// A plan that waits is checked several times a second.
+/// If a plan has not been seen waiting for its review for this long, its wait begins anew. A
+/// waiting plan is checked several times a second.
 const WAIT_GAP_MAX: Duration = Duration::from_secs(5);
 
-/// A plan that has not waited for its review gets it this much later. By then, the metadata log
-/// shows whether the broker has crashed.
+/// If a plan has not waited for its review, the review is requested this long after the decision.
+/// By then, the metadata log shows whether the broker has crashed.
 const HINDSIGHT_AFTER: Duration = Duration::from_secs(3);
 
-/// The longest delay, while the plan runs or writes stand still. It takes two readings of the log
-/// end offsets to see that writes work again.
+/// How long the review of a plan is put off at most, while the plan still runs or writes are still
+/// stopped. It takes two readings of the log end offsets to see that writes work again.
 const HINDSIGHT_AFTER_MAX: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
 /// A plan and the facts behind it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PlanContext<'a> {
-    /// Its incident; `None` while the incident is being opened.
+    /// The plan's incident. `None` while the incident is being opened.
     pub(crate) incident: Option<IncidentId>,
     /// The finding that the plan handles, if any.
     pub(crate) finding: Option<&'a Finding>,
     pub(crate) plan: &'a Plan,
     pub(crate) digest: PlanDigest,
-    /// The snapshot on which it is based.
+    /// The snapshot on which the plan is based.
     pub(crate) snapshot: &'a Snapshot,
-    /// The change of which it is the first step.
+    /// The change whose first step this plan carries out, if any.
     pub(crate) change: Option<&'a Change>,
 }
 
 /// How far a plan is with the wait for its review.
 pub(super) enum ReviewWait {
-    /// A failover must first record that it waits.
+    /// A failover is about to wait for its review. An audit record must say so first.
     Begins,
     Continues,
     Ended(ReviewOutcome),
@@ -85,7 +88,8 @@ pub(crate) fn request_review_once(
     request_review(context, memories, subject, brief);
 }
 
-/// Asks about the recorded plans that have not waited for a review, also those of earlier leaders.
+/// Requests the reviews that are due for recorded plans that did not wait for one. That includes
+/// the plans of earlier trio leaders.
 pub(crate) fn request_due_reviews(
     context: &mut StepContext<'_>,
     memories: &mut IncidentMemories,
@@ -160,7 +164,8 @@ fn needs_request(
     memories: &IncidentMemories,
     subject: PlanContext<'_>,
 ) -> bool {
-    // The cancel of a removal has nothing that a model could judge.
+    // A plan that only cancels the removal of a replica gets no review, because the language model
+    // would have nothing to judge.
     let only_cancels = subject.change.is_none()
         && subject
             .plan
@@ -238,7 +243,7 @@ pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> Review
     )
 }
 
-/// Returns what follows if the model gives no answer about a plan.
+/// Returns whether a plan proceeds or is held if the language model gives no answer about it.
 fn without_answer(
     context: &StepContext<'_>,
     subject: PlanContext<'_>,
@@ -305,9 +310,9 @@ pub(crate) fn review_outcome(
     }
 }
 
-/// Lets a plan that is not urgent, and that no person has seen, wait for its review. Returns `None`
-/// while it waits, and then what follows. A doubt about an earlier plan of the incident counts,
-/// too: after a doubtful failover, a person decides about the failback.
+/// Makes a plan wait for its review, if it is not urgent and no person has seen it. Returns `None`
+/// while it waits, and then whether it proceeds or is held. A doubt about an earlier plan of the
+/// incident holds it too: after a doubtful failover, a person decides about the failback.
 pub(crate) fn awaited_outcome(
     context: &mut StepContext<'_>,
     memories: &mut IncidentMemories,
@@ -337,7 +342,8 @@ pub(crate) fn awaited_outcome(
         return Some(ReviewOutcome::Hold(doubt).under(context.options.policy.llm.doubts));
     }
 
-    // If the plan was not possible for a while, it waits again.
+    // If the plan has not come up for a while, for example because it was not possible, its wait
+    // for the review begins anew.
     let now = context.now.at;
     let memory = memories.entry(incident).or_default();
     let since = match memory.awaits_review {
@@ -346,7 +352,8 @@ pub(crate) fn awaited_outcome(
     };
     memory.awaits_review = Some((since, now));
 
-    // After a short fault, the review of the failover can still be missing too.
+    // Also wait for the review of the incident's failover, which can still be missing after a short
+    // fault.
     let waits = context.observations.unreviewed.has_unasked(incident)
         || memory.reviews.iter().any(|(plan, request)| {
             request.review.is_none() && (*plan == subject.digest || request.failover.is_some())
@@ -360,7 +367,7 @@ pub(crate) fn awaited_outcome(
     }
 }
 
-/// Returns whether the operator has put the review before the election.
+/// Returns whether failovers wait for the language model's review (`llm.failover_waits`).
 pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
     let options = &context.options;
     options.llm_review != LlmReview::Off && !options.policy.llm.failover_waits.is_zero()
@@ -429,21 +436,22 @@ pub(super) fn urgent_plan_wait(
     ReviewWait::Continues
 }
 
-/// Returns whether the next decision round would be too late.
+/// Returns whether a failover must stop waiting for its review now, because the next decision round
+/// would be past a time limit.
 fn must_stop_waiting(context: &StepContext<'_>, outage: &BrokerOutage) -> bool {
-    // Log time stands still from a trio leader's last audit record until the next one's election.
-    // So a new trio leader does not know for how long clients have waited, and must not add to
-    // that.
+    // Stop if the wait began under an earlier trio leader. Log time stands still from one trio
+    // leader's last audit record until the next one's election. So the new one does not know how
+    // long clients have already waited.
     let since = match outage.reviews.awaited_since {
         Some(since) if since > context.state.trio_leader_elected_at => since,
         _ => return true,
     };
 
-    // A round that is due begins with the following tick.
+    // Add one tick, because a decision round begins with the first tick after it is due.
     let next_round = context.log_time.plus(ROUND_INTERVAL + TICK_INTERVAL);
     let waited = next_round.since(since);
 
-    // The failure began before Tanist recorded it.
+    // Add the time that the detection took, because the failure began before Tanist recorded it.
     let lasted = next_round
         .since(outage.failed_at)
         .saturating_add(outage.found_after);

@@ -1,4 +1,4 @@
-//! Fits a decision that is already made into the story of its incident.
+//! Relates a decision that is already made to the earlier audit records of its incident.
 //!
 //! This is the only file in `failover` that reads incidents. It says how a decision is recorded and
 //! reported, and never whether a plan runs.
@@ -22,7 +22,8 @@ pub(super) fn count_inaction(
     let incident = state.incidents.get(&id);
     let recorded = incident.and_then(|incident| incident.inaction.as_ref());
     if recorded.is_none() {
-        // Tanist has acted since, so the same reason is new again.
+        // The incident has no current reason for inaction, so Tanist has acted since the last one.
+        // Forget that reason, so that it is recorded as new if it returns.
         memory.inaction = None;
     }
 

@@ -1,8 +1,8 @@
-//! Keeps the plan that a person was asked about while topics come and go.
+//! Keeps a plan that waits for an approval valid while topics are created and deleted.
 //!
-//! Each round plans anew, and each new or deleted partition gives another digest. On a cluster in
-//! use, every approval would come too late. So the waiting plan stands for the partitions that still
-//! exist, and new ones get a later plan.
+//! Each decision round plans anew, and each new or deleted partition changes the plan's digest. On
+//! a cluster in use, every approval would then name a plan that is already replaced. So the waiting
+//! plan stays valid for its partitions that still exist, and new partitions get a later plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,9 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::plan::{Action, Origin, Plan};
 use tanist_model::failover::snapshot::Snapshot;
 
-/// Returns whether two plans differ only in new and deleted partitions, and in leaders between
-/// which the load has decided.
+/// Returns whether a new plan does the same as the one that waits for an approval. They may differ
+/// in partitions that were created or deleted since, and in new leaders that are equally good apart
+/// from their load.
 pub(super) fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Snapshot) -> bool {
     let old = &pending.plan;
     if old.origin != new.origin || old.also_failed != new.also_failed || old.risk != new.risk {
@@ -28,7 +29,8 @@ pub(super) fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Sn
     !old_effects.is_empty() && old_effects == new_effects && are_leaders_as_good(old, new)
 }
 
-/// Returns the partitions that a plan changes, also with each broker that it takes out of their ISR.
+/// Returns the effects of a plan: `(partition, None)` for each partition that it changes, and
+/// `(partition, Some(broker))` for each broker that it takes out of an ISR.
 fn effects(plan: &Plan) -> BTreeSet<(PartitionId, Option<BrokerId>)> {
     let mut effects = BTreeSet::new();
     for step in &plan.steps {

@@ -35,12 +35,12 @@ use tanist_model::kafka::metadata::{ClusterMetadata, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_review::skipped_review;
 
-/// How many partitions the plans of all open changes may concern together. Otherwise, the
-/// replicated state does not fit into a Raft snapshot.
+/// How many partitions the plans of all open changes may contain together. With more, the
+/// replicated state would not fit into a Raft snapshot.
 const OPEN_PARTITIONS_MAX: usize = 30_000;
 
-/// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no
-/// search.
+/// Has another thread make the preview of a change, or advice. Every node can do this. A preview
+/// that needs no search, such as that for one of Tanist's own settings, is answered at once.
 pub(crate) fn order_preview(
     context: &mut StepContext<'_>,
     sender: RequestSender,
@@ -62,7 +62,8 @@ pub(crate) fn order_preview(
     context.order_plan(sender, request, subject);
 }
 
-/// Returns the plan, or why there is none, if this needs no search.
+/// Returns the plan or the refusal for a request that can be decided without the planner's thread,
+/// such as a change of Tanist's own settings. Returns `None` for other requests.
 fn plan_at_once(
     context: &StepContext<'_>,
     request: &ChangeRequest,
@@ -93,7 +94,8 @@ fn plan_at_once(
     }
 }
 
-/// With house rules, the answer contains the question for the language model. The node asks it.
+/// Returns the answer that shows the preview of a change. If house rules apply, the answer also
+/// contains the question for the language model, which the node then asks.
 pub(crate) fn answer_with_preview(
     context: &StepContext<'_>,
     request: &OperatorRequest,
@@ -119,7 +121,8 @@ pub(crate) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> O
     advice.map_or_else(refused, |view| OperatorResponse::Advice(Box::new(view)))
 }
 
-/// Answers what every node can answer without a plan. Returns `None` for other requests.
+/// Answers the requests to list or show changes, which every node can do without planning. Returns
+/// `None` for other requests.
 pub(crate) fn answer_question(
     context: &StepContext<'_>,
     command: &ChangeCommand,
@@ -187,11 +190,13 @@ fn new_change(
     let policy = &context.options.policy;
     let is_dangerous = plan.warnings.iter().any(ChangeWarning::needs_approval);
     let approvals_needed = match plan.risk {
-        // Partitions are down, and a person who is alone on call would otherwise use Kafka's unclean
-        // election, which can lose far more.
+        // A recovery needs only one approval, although it can lose data. Its partitions are down,
+        // and a person who is alone on call would otherwise use Kafka's unclean election, which can
+        // lose far more.
         Risk::DataLoss if plan.request.is_recovery() => 1,
         Risk::DataLoss => DATA_LOSS_APPROVERS,
-        // Tanist itself only requests replicas that were lost during a failover.
+        // A costly change needs an approval, unless Tanist itself requests it in mode `auto`.
+        // Tanist only does that to restore replicas that were lost during a failover.
         Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Actor::Tanist),
         Risk::None => 0,
         Risk::Reversible => {
@@ -290,7 +295,7 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
 
 /// Returns whether the cluster and Tanist's settings are still as the plan expects them.
 ///
-/// The partitions of a deleted topic do not count, because the change skips them. A new topic with
+/// The partitions of a deleted topic are ignored, because the change skips them. A new topic with
 /// the same name has another ID, so the plan does not touch it.
 fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
     let metadata = context.metadata();
@@ -312,8 +317,9 @@ fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
     })
 }
 
-/// Returns whether all topics of a plan are deleted. A demotion or a promotion still decides whether
-/// its brokers get leadership later.
+/// Returns whether a plan has nothing left to do, because all its topics are deleted. That never
+/// holds for a demotion or a promotion, which also decides whether its brokers get leadership
+/// later.
 fn has_nothing_left(plan: &ChangePlan, metadata: &ClusterMetadata) -> bool {
     let mut topics = plan.steps.iter().flat_map(topics_of).peekable();
     !plan.request.demotes_or_promotes()
@@ -321,8 +327,8 @@ fn has_nothing_left(plan: &ChangePlan, metadata: &ClusterMetadata) -> bool {
         && topics.all(|topic| !metadata.topics.contains_key(&topic))
 }
 
-/// Returns the request of a change without deleted partitions. The planner would refuse a file that
-/// names them.
+/// Returns the request of a change without the partitions that have been deleted since. The planner
+/// would refuse a reassignment file that names them.
 fn remaining_request(change: &Change, context: &StepContext<'_>) -> ChangeRequest {
     let mut request = change.plan.request.clone();
     if let ChangeRequest::Reassign { replicas } = &mut request
@@ -383,7 +389,8 @@ fn expects(
 
 /// Returns whether the same request would now need more approvals, because the cluster has changed.
 fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
-    // A change that has kept the approvals of its old plan needed none of its own.
+    // Count the existing approvals too. A change that has inherited the approvals of its old plan
+    // has an `approvals_needed` of 0.
     let enough = usize::from(change.approvals_needed).max(change.approvals.len());
     new.as_ref()
         .is_ok_and(|new| usize::from(new.approvals_needed) > enough)
@@ -405,20 +412,22 @@ fn has_other_survivors(
 
 /// Returns whether the approvals of a change also hold for its new plan.
 ///
-/// People who approve more partitions decide about their number and the warnings. The partitions
-/// are empty, so it costs nothing to put them on other brokers. Every other new plan can move or
-/// delete data that these people have not seen.
+/// They hold only for a change that adds partitions. Its approvers decide about the number of
+/// partitions and the warnings, and the new partitions are empty, so it costs nothing to put them
+/// on other brokers. Every other new plan can move or delete data that the approvers have not seen.
 fn keeps_approvals(old: &Change, new: &Change) -> bool {
     old.plan.partition_total().is_some()
         && new.plan.partition_total() == old.plan.partition_total()
         && new.plan.warnings.iter().all(|warning| old.plan.warnings.contains(warning))
-        // The same plan would be out of date again, and be replaced without end.
+        // An identical plan must not keep the approvals. It would be out of date again, and be
+        // replaced without end.
         && new.plan.steps != old.plan.steps
         && old.approvals.len() >= usize::from(new.approvals_needed)
 }
 
-/// Returns whether the second plan for an unfinished change does what the requester cannot expect:
-/// it leaves more partitions on a demoted broker, or gives such a broker leadership.
+/// Returns whether the second plan for an unfinished change does something that the requester
+/// cannot expect: it leaves more partitions on a demoted broker than the first plan, or gives such
+/// a broker leadership.
 fn is_surprising(old: &ChangePlan, new: &ChangePlan, state: &State) -> bool {
     let keeps_more = new.warnings.iter().any(|warning| match warning {
         ChangeWarning::KeepsLeading { partitions } => partitions
@@ -446,13 +455,17 @@ fn replacement(id: ChangeId, old: &Change, new: Change) -> Change {
     }
 }
 
-/// Returns whether a request that is about all of its partitions would now move some that its plan
-/// leaves out. A topic may have got more partitions. After a failback, a promotion has more to
-/// return, and Tanist forgets these orders when the demotion ends.
+/// Returns whether a new plan for the change's request would move partitions that its present plan
+/// leaves out, although the request must cover all of them.
+///
+/// For example, a topic has got more partitions since a new replication factor was planned. Or a
+/// failback has given a promotion more replica orders to restore, which Tanist would forget when
+/// the demotion ends.
 fn is_incomplete(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
     let must_be_complete = match change.plan.request {
         ChangeRequest::Promote { .. } | ChangeRequest::Replicas { .. } => true,
-        // Without steps, it would be done at once. Otherwise its urgent moves go first.
+        // A demotion needs a new plan only if it has no steps, because it would then count as done
+        // at once. Otherwise its planned moves are urgent, and run first.
         ChangeRequest::Demote { .. } => !change.plan.needs_kafka(),
         _ => false,
     };
@@ -594,8 +607,8 @@ impl RequestContext<'_, '_> {
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 
-    /// Returns what a request leads to. If its plan is not made yet, orders it: the operator's
-    /// request then comes back with the plan.
+    /// Returns the change that a request leads to, or its refusal. Returns `None` if another thread
+    /// must make the plan first. The operator's request then comes back with that plan.
     fn plan(
         &mut self,
         request: &ChangeRequest,
@@ -622,10 +635,11 @@ impl RequestContext<'_, '_> {
         })
     }
 
-    /// Returns how many people must approve a change at least.
+    /// Returns the smallest number of approvals for a change that a person must see before it runs.
     ///
-    /// An assistant can have another name than the person whom it serves. Only two people are
-    /// certainly a second person.
+    /// With `approval.second_person`, an assistant's suggestion needs two approvals. An assistant
+    /// can have another name than the person whom it serves, so a single approver might be that
+    /// very person.
     fn approvals_min(&self, by_assistant: bool) -> u8 {
         if by_assistant && self.step.options.policy.approval.second_person {
             2
@@ -634,7 +648,8 @@ impl RequestContext<'_, '_> {
         }
     }
 
-    /// Returns why the change must not start now. In mode `observe`, only Tanist itself can change.
+    /// Returns why the change must not start now. In mode `observe`, only changes of Tanist's own
+    /// settings may start.
     fn may_not_start(&self, change: &Change) -> Option<RequestRefusal> {
         if change.plan.is_about_person() {
             return None;
@@ -644,11 +659,13 @@ impl RequestContext<'_, '_> {
                 .then_some(RequestRefusal::ObserveOnly);
         }
 
-        // The running plan ends under the settings with which it was made.
+        // Change no setting while a plan runs. A plan must end under the settings with which it was
+        // made.
         (!self.step.state.intents.is_empty()).then_some(RequestRefusal::Busy)
     }
 
-    /// Records the suggestion of an assistant. If the same one waits already, returns that.
+    /// Records the change that an assistant suggests. If the same change already waits for
+    /// approval, answers with that one instead.
     fn suggest_change(&mut self, request: &ChangeRequest, reason: Option<Reason>) -> Answered {
         let same = self.step.state.changes.iter().find(|(_, change)| {
             matches!(change.status, ChangeStatus::AwaitingApproval { .. })
@@ -665,7 +682,8 @@ impl RequestContext<'_, '_> {
             return Answered::AfterPlanning;
         };
 
-        // Any approver could start it, and so become an admin.
+        // An assistant must not suggest a change of a person's role or token. Any approver could
+        // start it, and so become an admin.
         if new.as_ref().is_ok_and(|new| new.plan.is_about_person()) {
             return Answered::Now(refused(ChangeRefusal::OnlyForAdmins));
         }
@@ -760,11 +778,13 @@ impl RequestContext<'_, '_> {
     /// Records the new plan for a change that was out of date when it could start, or that has
     /// ended without reaching its goal.
     ///
-    /// That change has ended already. So if no plan comes back, for example because another node
-    /// leads by then, nothing runs, and the alert about a stopped change tells people.
+    /// The old change has already ended. So if no new plan comes back, for example because another
+    /// node is the trio leader by then, nothing runs. The alert about the stopped change then tells
+    /// people.
     fn plan_change_again(&mut self, id: ChangeId) -> Answered {
         let state = self.step.state;
-        // Raft may have dropped the audit record of its end. The next round then writes it again.
+        // Go on only if the old change is recorded as out of date, and has no replacement yet. If
+        // Raft has dropped that audit record, the next round writes it again.
         let Some(old) = state.changes.get(&id).filter(|old| {
             matches!(old.status, ChangeStatus::OutOfDate { .. })
                 && state.replacement_of(id).is_none()
@@ -772,7 +792,8 @@ impl RequestContext<'_, '_> {
             return Answered::Now(not_found(id));
         };
 
-        // What is left after the last step needs the same approvals as a new request.
+        // A plan for the partitions that were left after the last step needs the same approvals as
+        // a new request. Any other new plan needs at least one.
         let is_unfinished = old.status.is_unfinished();
         let approvals_min = if is_unfinished && !old.by_assistant {
             0
@@ -793,7 +814,8 @@ impl RequestContext<'_, '_> {
                 }
                 self.record_new_change(Ok(replacement(id, old, new)))
             }
-            // The status continues to say what is left.
+            // Keep the old change's status, which says which partitions are left, instead of
+            // replacing it with this refusal.
             Err(why) if is_unfinished && why != ChangeRefusal::NothingToChange => {
                 Answered::Now(refused(why))
             }
@@ -847,7 +869,8 @@ impl RequestContext<'_, '_> {
             return Answered::Now(not_found(id));
         };
 
-        // Without a reason, this may be the late approval of a person who has not seen the cause.
+        // An approval overrides the guard only if it comes with a reason. Without one, it may be
+        // the late approval of a person who has not seen why the change is blocked.
         if let Some(followers) = change.blocking_followers()
             && reason.is_some()
         {
@@ -872,7 +895,8 @@ impl RequestContext<'_, '_> {
             return Answered::Now(OperatorResponse::Refused(why));
         }
 
-        // A new plan waits for an approval, because no person has seen it.
+        // Plan the request again to see whether the old plan still holds. If the new plan replaces
+        // it, that plan needs an approval, because no person has seen it.
         let request = remaining_request(change, self.step);
         let Some(new) = self.plan(&request, self.approvals_min(change.by_assistant)) else {
             return Answered::AfterPlanning;
@@ -887,7 +911,8 @@ impl RequestContext<'_, '_> {
             return self.replace_change(id, change, new);
         }
 
-        // For example, a disk has filled up, or fewer replicas are in sync.
+        // Refuse the approval if the request can no longer be planned, for example because a disk
+        // has filled up, or fewer replicas are in sync.
         if let Err(why) = new {
             return Answered::Now(refused(why));
         }

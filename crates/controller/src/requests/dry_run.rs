@@ -9,8 +9,8 @@ use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_observe::partition_health::FreshFailures;
 
-/// Any node can do this, because each one reads the whole cluster and gets the reports of the
-/// others.
+/// Takes a snapshot of the cluster, and has another thread make the dry run from it. Any node can
+/// do this, because each one reads the whole cluster and gets the reports of the others.
 pub(crate) fn order_dry_run(
     context: &mut StepContext<'_>,
     sender: RequestSender,

@@ -47,9 +47,10 @@ pub(crate) struct RequestContext<'a, 'b> {
     pub(crate) plan: Option<NewPlan>,
 }
 
-/// Returns whether a request depends on audit records that may still be being committed.
+/// Returns whether a request must wait until earlier audit records are committed, because it
+/// depends on the state after them.
 ///
-/// Otherwise, one of two approvals could be lost.
+/// Without that wait, one of two simultaneous approvals could be lost.
 pub(crate) fn needs_committed_records(body: &RequestBody) -> bool {
     matches!(
         body,
@@ -67,7 +68,7 @@ pub(crate) enum Answered {
     Now(OperatorResponse),
     /// The [`RecordWriter`] sends it when the audit records of the request are committed.
     AfterCommit,
-    /// Another thread makes a plan. The request is then carried out again, with that plan.
+    /// Another thread makes a plan first. The request is then carried out again, with that plan.
     AfterPlanning,
 }
 
@@ -110,7 +111,8 @@ impl<'b> RequestContext<'_, 'b> {
                 Ok(()) => Answered::AfterCommit,
                 Err(why) => refused(why),
             },
-            // These change nothing, and other parts of Tanist answer them.
+            // All other requests change nothing, and other parts of Tanist answer them. They should
+            // not arrive here.
             other => {
                 let answered_by = other.rule().answered_by;
                 debug_assert_ne!(
@@ -123,7 +125,8 @@ impl<'b> RequestContext<'_, 'b> {
         }
     }
 
-    /// Returns who asks. No request from outside counts as Tanist's own, whatever name it has.
+    /// Returns who has made the request. A request from outside never counts as Tanist's own,
+    /// whatever name it carries.
     pub(super) fn actor(&self) -> Actor {
         match self.sender {
             RequestSender::Tanist => Actor::Tanist,
@@ -219,8 +222,8 @@ impl<'b> RequestContext<'_, 'b> {
             OperatorResponse::Maintenance(all),
         );
 
-        // The maintenance also begins if the leaders cannot move. The status then shows that the
-        // brokers are not demoted.
+        // The maintenance begins even if the demotion cannot be planned. `tanist status` then shows
+        // that the brokers are not demoted.
         if self.step.options.policy.mode != Mode::Observe
             && let Ok(demotion) = self.demotion_for_work(brokers.clone())
         {
@@ -230,7 +233,7 @@ impl<'b> RequestContext<'_, 'b> {
         Answered::AfterCommit
     }
 
-    /// Returns the answer if the cluster does not have one of these brokers.
+    /// Returns a "not found" answer if one of these brokers is not in the cluster.
     fn unknown_broker(&self, brokers: &BTreeSet<BrokerId>) -> Option<Answered> {
         // If the metadata is not known yet, trust the operator.
         let known = &self.step.metadata()?.brokers;
@@ -316,8 +319,9 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::Held(objections.clone()));
         }
 
-        // An approval accepts only the cause that the plan has shown. A new undo shows this one,
-        // and so does the next round for a failover.
+        // Refuse the approval if followers now block the plan for a reason that people were not
+        // shown. An approval accepts only the reasons that were shown. People see the new one when
+        // they request the undo again, or, for a failover, after the next decision round.
         if let Some(followers) = proposal
             .ruling()
             .and_then(|new| pending.unseen_followers(new))
@@ -375,7 +379,7 @@ impl<'b> RequestContext<'_, 'b> {
             }
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
-            // It never waits for an approval.
+            // The cancellation of an unwanted replica removal never waits for an approval.
             Origin::UnwantedRemoval { .. } => return None,
         };
 
@@ -406,8 +410,10 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Restores the replica orders from before an incident, after an approval if the guard asks for
-    /// one. If a suspected broker has nothing to get back, there can be no canary partition, and
-    /// the person's word clears it.
+    /// one.
+    ///
+    /// If the broker is suspected and has no leadership to get back, no canary partition can prove
+    /// that it works. The person's request then clears the suspicion.
     fn undo(&mut self, id: IncidentId) -> Answered {
         let policy = &self.step.options.policy;
         let snapshot = self.step.assemble();
@@ -480,13 +486,14 @@ impl<'b> RequestContext<'_, 'b> {
         self.run_or_await_approval(id, &proposal, &snapshot)
     }
 
-    /// Returns the incident of a broker, unless it has recovered. Its incident then stays open
-    /// until the failback.
+    /// Returns the incident of a broker that is still failing. `None` if the broker has recovered,
+    /// although its incident then stays open until the failback.
     fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<IncidentId> {
         let id = snapshot.outage(broker)?.incident;
         let health = BrokerHealth::judge(broker, snapshot, &self.step.options.policy);
 
-        // A broker whose disk hangs while no client writes only lags.
+        // Count a lag in the metadata log as a failure too. It is the only sign of a hung disk
+        // while no client writes.
         let has_finding = health.finding.is_some_and(|found| {
             found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging
         });
@@ -559,7 +566,8 @@ impl<'b> RequestContext<'_, 'b> {
                 change: None,
             };
             review = Some(match review_outcome(self.step, self.memories, subject) {
-                // Such a plan would wait for its review, but the person was faster.
+                // A plan with this risk normally waits for its review, but the person has decided
+                // before it arrived. Record that the model did not answer in time.
                 ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)
                     if plan.risk > Risk::Reversible =>
                 {

@@ -1,8 +1,8 @@
 //! Keeps the progress of a rolling restart.
 //!
-//! `crates/monitor/src/next_restart.rs` decides who is next. The call of `tanist restart` records
-//! this decision here before it runs a command. So after a crash of the call or of a node, the
-//! state shows each process that may go down.
+//! `crates/monitor/src/next_restart.rs` decides which processes are restarted next. `tanist
+//! restart` records that decision here before it runs a command. So after a crash of that program
+//! or of a node, the state still shows each process that may go down.
 
 use std::collections::BTreeSet;
 
@@ -109,7 +109,8 @@ fn check_may_act(context: &StepContext<'_>) -> Result<(), RequestRefusal> {
     }
 }
 
-/// Refuses a new restart while the last one can still stop a process.
+/// Refuses a new rolling restart while the last one has not ended, or while one of its commands may
+/// still stop a process.
 fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
     let Some(last) = &context.state.restart else {
         return Ok(());
@@ -121,7 +122,8 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
         });
     }
 
-    // A command may install patches for a long time before it stops the process.
+    // Wait longer if a restart command was still running. It may install patches for a long time
+    // before it stops the process.
     let command_runs = !last
         .in_phase(|phase| phase == RestartPhase::CommandRuns { went_down: false })
         .is_empty();
@@ -140,8 +142,8 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
     Ok(())
 }
 
-/// Returns the processes with these IDs, or all of them. Brokers that are down and have no replicas
-/// are retired.
+/// Returns the Kafka processes with these IDs, or all of them. A broker that is down and has no
+/// replicas counts as retired, and is left out.
 fn find_processes(
     context: &StepContext<'_>,
     wanted: Option<&BTreeSet<KafkaProcess>>,
@@ -185,7 +187,8 @@ fn find_processes(
     Ok(found)
 }
 
-/// Returns whether nothing has happened since the sender decided on a step.
+/// Returns whether `tanist restart` may record this step of a rolling restart. Nothing may have
+/// happened since the audit record `seen`, on which it based the step.
 fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep) -> bool {
     let Some(restart) = &context.state.restart else {
         return false;
@@ -201,7 +204,8 @@ fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep)
         RestartStep::CommandSkipped(_)
         | RestartStep::CommandSucceeded(_)
         | RestartStep::Stop(_) => true,
-        // Only the nodes can see this.
+        // Only Tanist's nodes observe that a process goes down or returns, so a client may not
+        // report it.
         RestartStep::WentDown(_) | RestartStep::Returned(_) => false,
     }
 }

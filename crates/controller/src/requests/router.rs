@@ -36,8 +36,8 @@ pub enum Routed<C> {
 #[derive(Debug)]
 enum Requester<C> {
     Person(C),
-    /// A person whose request the trio leader has. If another node leads before the response
-    /// arrives, it gets the request too.
+    /// A person whose request this node has forwarded to the trio leader. If another node becomes
+    /// the trio leader before the response arrives, the request is sent to that node too.
     Forwarded(C, OperatorRequest),
     Peer {
         node: NodeId,
@@ -65,8 +65,8 @@ impl<C> Default for Router<C> {
 }
 
 impl<C> Router<C> {
-    /// Routes the request of a person. Only the trio leader carries out changes, and only its
-    /// monitor has recent log end offsets.
+    /// Routes the request of a person. Some requests are forwarded to the trio leader, because only
+    /// it carries out changes, and only its monitor has recent log end offsets.
     pub fn request(&mut self, role: NodeRole, client: C, request: OperatorRequest) -> Routed<C> {
         match role {
             NodeRole::Follower { leader, .. }
@@ -124,9 +124,9 @@ impl<C> Router<C> {
         self.has_new_trio_leader = !matches!(role, NodeRole::Leaderless(_));
     }
 
-    /// Call this after each committed audit record. Passes the requests that the last trio leader
-    /// has not responded to the new one, which accepts requests as soon as it has committed a
-    /// record. They keep their IDs, so none is carried out twice.
+    /// Call this after each committed audit record. If the trio leader has changed, this passes the
+    /// unanswered requests to the new one, which accepts requests as soon as it has committed a
+    /// record. The requests keep their IDs, so none is carried out twice.
     pub fn record_committed(&mut self, role: NodeRole) -> Vec<Routed<C>> {
         if !std::mem::take(&mut self.has_new_trio_leader) {
             return Vec::new();

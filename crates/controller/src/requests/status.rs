@@ -120,7 +120,8 @@ fn settings_problems(context: &StepContext<'_>) -> Vec<String> {
 
 /// Returns the brokers in maintenance.
 pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
-    // The wall clock can jump, so it counts only until this process gets its first audit record.
+    // Judge by log time whether a maintenance has expired. The wall clock can jump, so it is used
+    // only until this process has applied its first audit record.
     context
         .state
         .maintenance
@@ -243,7 +244,8 @@ fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerVie
     views
 }
 
-/// See [`StatusView::doubted_leaders`]. A finding also rests on what the other nodes have read.
+/// Returns the leaders whose partitions may not work: see [`StatusView::doubted_leaders`]. Brokers
+/// with a finding are included, because a finding also uses what the other nodes have read.
 fn doubted_leaders(context: &StepContext<'_>, brokers: &[BrokerView]) -> BTreeSet<BrokerId> {
     let readings = context.observations.tracker.readings();
     let mut doubted = readings.leaders_of_inherited_waits(context.now.at);
@@ -317,7 +319,8 @@ fn failback_view(
             || fetches_later_than_most(broker, snapshot));
     let remaining = match healthy_for(broker, snapshot) {
         Some(healthy_for) => stable_time.saturating_sub(healthy_for),
-        // A broker that needs seconds for each response never counts as healthy.
+        // A broker that needs seconds for each response never counts as healthy, so the whole
+        // waiting time remains.
         None if is_slow => stable_time,
         None => return None,
     };
@@ -364,8 +367,9 @@ pub fn incident_state(state: &State, id: IncidentId) -> Option<IncidentState> {
         return Some(IncidentState::InFlight(*plan));
     }
 
-    // A plan that waits is not recorded again when an objection to it has ended, so the recorded
-    // reason can be stale. Blocked writes are no such objection, and must stay visible.
+    // Prefer a plan that waits for approval to the recorded reason for inaction. That reason can be
+    // stale, because a waiting plan is not recorded again when an objection to it has ended. The
+    // exception is a broker that is left in ISRs and blocks writes, which must stay visible.
     let writes_wait = matches!(
         incident.inaction,
         Some(Inaction::NoPlan(NoPlan::LeftInIsr(_)))
@@ -374,8 +378,8 @@ pub fn incident_state(state: &State, id: IncidentId) -> Option<IncidentState> {
         return Some(IncidentState::PendingApproval(*plan));
     }
 
-    // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which
-    // explains nothing.
+    // In mode `observe`, Kafka replaces the leaders later, and the newest reason becomes "nothing
+    // is affected". That explains nothing, so show the plan that Tanist would have run.
     let leads_nothing = incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
     if leads_nothing
         && incident.last_plan.is_none()
@@ -384,8 +388,8 @@ pub fn incident_state(state: &State, id: IncidentId) -> Option<IncidentState> {
         return Some(IncidentState::WouldAct(plan));
     }
 
-    // A decision to act removes the reason for not acting, so this reason is newer than the plans
-    // below.
+    // A decision to act clears the reason for not acting. So a reason that is still set is newer
+    // than the last plan, and is shown instead.
     if let Some(why) = incident
         .inaction
         .clone()
@@ -400,7 +404,8 @@ pub fn incident_state(state: &State, id: IncidentId) -> Option<IncidentState> {
     incident.would_act.map(IncidentState::WouldAct)
 }
 
-/// Removes objections about plans that have ended. Returns `None` if no reason is left.
+/// Removes the objections that another plan is running, if that plan has ended since. Returns
+/// `None` if no reason is left.
 fn without_ended_plans(why: Inaction, state: &State) -> Option<Inaction> {
     let Inaction::Held(mut objections) = why else {
         return Some(why);

@@ -58,13 +58,15 @@ impl State {
         outages.into_iter()
     }
 
-    /// Returns `None` if the broker has no outage.
+    /// Returns what Tanist remembers about repairing the broker's present outage, or `None` if the
+    /// broker has no outage.
     pub fn repair(&self, broker: BrokerId) -> Option<&Repair> {
         let status = self.brokers.get(&broker)?;
         status.outage.is_some().then_some(&status.repair)
     }
 
-    /// Returns the sum of [`BrokerStatus::failures`].
+    /// Returns how often the broker has failed: the sum of [`BrokerStatus::failures`] over all
+    /// kinds.
     pub(crate) fn failure_count(&self, broker: BrokerId) -> u16 {
         let failures = self
             .brokers
@@ -74,7 +76,7 @@ impl State {
         failures.into_values().fold(0, u16::saturating_add)
     }
 
-    /// Returns the broker whose outage has this ID.
+    /// Returns the broker whose outage belongs to this incident.
     pub(crate) fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
         self.outages()
             .find(|(_, outage)| outage.incident == incident)
@@ -154,8 +156,8 @@ impl State {
             .any(|(partition, order)| has_only_some_of(&order.replicas, partition, metadata))
     }
 
-    /// Returns whether Tanist will plan a canary partition for a suspected broker by itself.
-    /// Otherwise, the next step is a person's. Only texts depend on this.
+    /// Returns whether Tanist will plan a canary partition for a suspected broker by itself. If
+    /// not, a person must take the next step. This only affects the wording of answers and alerts.
     pub(crate) fn will_plan_canary(&self, broker: BrokerId, policy: &Policy) -> bool {
         let (Some(status), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
             return false;
@@ -197,9 +199,10 @@ impl State {
             status.repair.began_at = at;
         }
 
-        // An unreachable broker fails again only after it has responded, or its process has
-        // changed. But the signs of a gray failure also begin anew with each pause or restart of a
-        // node.
+        // If an earlier fault was left to a person, decide whether this is another fault, which
+        // gets its own decision. A second failure of an unreachable broker is one, because the
+        // broker has responded or restarted in between. A gray failure of the same kind is not,
+        // because its signs also begin anew whenever a node pauses or restarts.
         if status.repair.fault_left_to_person.is_some_and(|fault| {
             finding.kind.is_other_fault_than(fault)
                 || (fault.is_failure() && finding.kind.is_failure())
@@ -234,7 +237,8 @@ impl State {
             return;
         };
 
-        // A broker that only lagged, for example, has responded until now.
+        // If the broker has only now stopped, its failure begins now. Until now it still responded,
+        // and for example only lagged.
         if !outage.cause.has_stopped() && finding.kind.has_stopped() {
             outage.failed_at = at;
         }
@@ -259,15 +263,16 @@ impl State {
         status.repair = Repair::default();
         status.isolation = None;
         match resolution {
-            // The broker has recovered, and may be the only one left when the next one fails.
+            // End the cool-down, in which other brokers are preferred as leaders. This broker has
+            // recovered, and may be the only one left when the next broker fails.
             Resolution::FailedBack => status.cool_down = None,
             Resolution::BrokerRemoved | Resolution::Recovered => status.suspicions.clear(),
             Resolution::Undone => {}
         }
     }
 
-    /// Checks an audit record before it is applied. Returns `None` if it has no transition, or a
-    /// possible one.
+    /// Returns the broker transition of an audit record if it is impossible in the broker's present
+    /// phase. Call this before the record is applied.
     pub(super) fn impossible_transition(
         &self,
         record: &AuditRecord,
@@ -286,8 +291,8 @@ impl State {
 
     fn can_take(&self, broker: BrokerId, transition: &Transition, at: LogTime) -> bool {
         let (Some(status), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
-            // The round that finds that a broker has left the cluster also abandons its canary
-            // partition.
+            // A broker without an outage can only have its canary partition abandoned. That happens
+            // in the round that closes its incident because it has left the cluster.
             return *transition == Transition::CanaryAbandoned;
         };
         if phase_after(&outage.phase, transition).is_some() {
@@ -298,7 +303,8 @@ impl State {
             // Suspicions, an isolation and a fault that is left to a person can end in any phase.
             Transition::Cleared(_) => true,
             Transition::Recovered => status.isolation.is_some() || status.awaits_end_of_finding(),
-            // A round records a new failure or its plan before the result of the canary partition.
+            // The result of a canary partition can arrive just after the phase has changed, because
+            // a decision round records a new failure or its plan first.
             Transition::CanaryAbandoned | Transition::CanaryFailed => match outage.phase {
                 Phase::Confirmed => outage.failed_at == at,
                 Phase::Evacuated | Phase::Isolated => self.has_intent(outage.incident),
@@ -340,7 +346,7 @@ impl State {
             && let Some(next) = phase_after(&outage.phase, transition)
         {
             outage.phase = next;
-            // The failback has a limit of its own for deleted records.
+            // Reset the count of deleted records, because the failback has a limit of its own.
             if *transition == Transition::Recovered {
                 outage.excess_records = 0;
             }
@@ -373,8 +379,9 @@ impl State {
         }
     }
 
-    /// Notes the wait of a first failover, or the doubt that has ended it, for each of its brokers.
-    /// Both still count if these brokers later get separate plans.
+    /// Notes for each broker of a first failover that the plan waits for its review, or the doubt
+    /// that has ended this wait. Both are stored per broker, so that they still apply if the
+    /// brokers later get separate plans.
     pub(super) fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
         for (broker, _) in decision.plan.iter().flat_map(Plan::failed_brokers) {
             let status = self.brokers.get_mut(&broker);
@@ -423,8 +430,9 @@ impl State {
         }
     }
 
-    /// A person who fails a broker over no longer objects to its failover. A demotion only moves
-    /// leaders, so Tanist must be free to take the broker out of the ISRs too.
+    /// Forgets that people have rejected the failovers of these demoted brokers. A person who
+    /// demotes a broker no longer objects to its failover. And a demotion only moves leaders, so
+    /// Tanist must be free to take the broker out of the ISRs too.
     pub(super) fn take_back_rejections(&mut self, demoted: &BTreeSet<BrokerId>) {
         for broker in demoted {
             if let Some(status) = self.brokers.get_mut(broker) {
@@ -433,7 +441,8 @@ impl State {
         }
     }
 
-    /// A decision can have a newer finding than the outage.
+    /// Marks the broker as suspected if a decision's finding has evidence of a gray failure. That
+    /// finding can be newer than the one which is recorded in the outage.
     pub(super) fn note_finding_of(&mut self, decision: &Decision, at: LogTime) {
         let Some(finding) = &decision.finding else {
             return;
@@ -449,8 +458,8 @@ impl State {
     }
 
     /// Notes that a failover is left to a person, because it would delete too many records or an
-    /// unknown number. If the leader had no followers, counted missing records are also the sign of
-    /// producers with acks=1.
+    /// unknown number. If the records were counted and no follower fetched from the leader, they
+    /// also show that producers write with `acks=1`, which is noted as a suspicion.
     pub(super) fn note_loss_left_to_person(&mut self, decision: &Decision, at: LogTime) {
         let (Some(plan), Some(followers)) =
             (&decision.plan, decision.followers_with_missing_records())
@@ -491,7 +500,8 @@ impl State {
         }
     }
 
-    /// Forgets original orders that turn out to be the temporary lists of a reassignment.
+    /// Forgets saved replica orders that turn out to be the temporary replica lists of a
+    /// reassignment.
     ///
     /// A plan can be made just before Tanist learns of another tool's reassignment. The partition
     /// is skipped then, but its list with both the old and the new replicas is remembered already.
@@ -501,8 +511,9 @@ impl State {
             return;
         }
 
-        // For Tanist's own changes, the plan says which replicas a partition really had. Late
-        // metadata can still show these while Kafka lists the reassignment.
+        // If Tanist's own change reassigns a partition, its plan says which replicas the partition
+        // really had, and a saved order with these replicas stays. Late metadata can still show
+        // them while Kafka lists the reassignment.
         let before_change: BTreeMap<PartitionId, &[BrokerId]> = self
             .changes
             .values()
@@ -526,7 +537,8 @@ impl State {
                 continue;
             }
 
-            // A late request of Tanist looks like a reassignment too, and does cost replicas.
+            // Forget the order only if no request of Tanist can be the cause. A late request of a
+            // fast failover looks like a reassignment too, and really does remove replicas.
             let is_untouched = order.moved_for.iter().all(|broker| {
                 let status = self.brokers.get(broker);
                 partition.isr.contains(broker)
@@ -538,9 +550,9 @@ impl State {
         }
     }
 
-    /// Notes that a plan for a broker begins. It counts from its intent on, so that a new trio
-    /// leader does not run `isolate.command` a second time, and judges a canary partition that it
-    /// has not moved.
+    /// Notes that a plan for a broker begins. This happens when its intent is committed, and not at
+    /// its outcome. So a new trio leader does not run `isolate.command` a second time, and it
+    /// judges a canary partition that the old one has moved.
     pub(super) fn begin_plan(
         &mut self,
         broker: BrokerId,
@@ -555,7 +567,8 @@ impl State {
             return;
         };
 
-        // An undo is a person's own failback, and Tanist must be free to finish what it leaves out.
+        // An undo is a failback that a person has requested. So forget an earlier rejection of the
+        // failback, and let Tanist restore the partitions that the undo leaves out.
         if let Origin::Undo { .. } = plan.origin {
             status.repair.rejections.remove(&Purpose::Failback);
         }
@@ -617,7 +630,8 @@ impl State {
                     sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
                     outage.has_failover_without_response |= result.status == StepStatus::NoResponse;
                     if let StepStatus::Done { applied, .. } = &result.status {
-                        // The broker had returned to these ISRs, so the removals do not help.
+                        // Count a failed attempt if the broker had been removed from one of these
+                        // ISRs before. It has returned to the ISR, so removing it does not help.
                         has_failed |= applied
                             .iter()
                             .any(|id| outage.removed_from_isr.contains(&id));
@@ -642,8 +656,9 @@ impl State {
             .filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
         status.open_requests.extend(own_requests.cloned());
 
-        // If the outcome is unknown, the original orders stay. The next failback finds out which
-        // are restored. They also stay until the broker's canary partition has passed.
+        // Forget the saved replica orders that a failback or an undo has restored. If the outcome
+        // is unknown, they stay, and the next failback finds out which are restored. They also stay
+        // until the broker's canary partition has passed.
         let awaits_proof = status.unpassed_canary().is_some();
         if returns_leadership(&plan.origin) && outcome.has_worked() && !awaits_proof {
             for step in &outcome.steps {
@@ -681,8 +696,9 @@ impl State {
 
             for partition in order.partitions.iter() {
                 let known = self.original_orders.entry(partition).or_default();
-                // It is new, or somebody has moved the partition to other brokers since its last
-                // failover. If it has only lost replicas, they are added again.
+                // Save the order if the partition has none saved, or if somebody has moved it to
+                // other brokers since its last failover. If it has only lost replicas, keep the old
+                // order, so that they are added again.
                 if !order
                     .replicas
                     .iter()
@@ -723,7 +739,8 @@ fn note_moves_away(
     outage.moved_away = outage.moved_away.iter().chain(taken).collect();
 }
 
-/// Returns `None` if the transition does not lead out of this phase.
+/// Returns the phase that follows a transition, or `None` if the transition does not lead out of
+/// this phase.
 fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
     match (phase, transition) {
         (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
@@ -774,7 +791,8 @@ fn suspect(status: &mut BrokerStatus, finding: &Finding, at: LogTime) {
         .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
 }
 
-/// Ends the rejection of a failover, and the question about its missing records.
+/// Forgets that a broker's failover was left to a person: both a rejection of the failover, and the
+/// open question whether its missing records may be deleted.
 fn end_question(status: &mut BrokerStatus) {
     status.repair.fault_left_to_person = None;
     status.repair.rejections.remove(&Purpose::Failover);
@@ -783,11 +801,12 @@ fn end_question(status: &mut BrokerStatus) {
     }
 }
 
-/// Lets another fault get a decision of its own.
+/// Clears what was left to a person for an earlier fault of the broker, so that a different fault
+/// gets a decision of its own.
 ///
-/// The missing records of an earlier fault may still be only on this broker, and the new fault can
-/// keep Tanist from counting them. So their number becomes unknown, which any reading of the broker
-/// settles.
+/// The records that followers lacked in the earlier fault may still be only on this broker, and the
+/// new fault can keep Tanist from counting them. So their number is set to unknown, until Tanist
+/// can read the broker's log end offsets again.
 fn begin_other_fault(status: &mut BrokerStatus, finding: &Finding) {
     let outage = status.outage.as_ref();
     let was_loss_left_to_person = outage.is_some_and(|outage| outage.loss_left_to_person.is_some());
@@ -812,7 +831,9 @@ pub(crate) fn returns_leadership(origin: &Origin) -> bool {
 pub(crate) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
     match plan.origin {
         _ if outcome.changed_nothing() || plan.isolated_broker().is_some() => false,
-        // Only moves show that they have worked, and each partition has a limit of its own.
+        // A failover uses an attempt if it has not worked, or if it moves no partitions, because
+        // only moves show that they have worked. Successful moves have a separate limit for each
+        // partition.
         Origin::Finding { .. } => !outcome.has_worked() || plan.moves().next().is_none(),
         // A failback that restored something has not failed, even if it needs another plan.
         Origin::Failback { .. } => !outcome.changed_something(),
@@ -834,8 +855,9 @@ fn canary_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Canar
 
     let partition = moved.partitions.iter().next()?;
 
-    // A partition with a rate of 1 may get no record while it is the canary. People who ask for the
-    // failback must not fail for that.
+    // A suspected broker must prove that followers fetch, if its canary partition gets writes. A
+    // partition with a rate of 1 record per second may get none while it is the canary. A failback
+    // that a person has requested must not fail for that reason, so it needs a rate of 2.
     let rate_min = if matches!(plan.origin, Origin::Undo { .. }) {
         2
     } else {

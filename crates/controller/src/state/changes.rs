@@ -24,22 +24,25 @@ use super::State;
 const CARRIED_OUT_KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 const CARRIED_OUT_MAX: usize = 500;
 
-/// See [`State::may_suggest`].
+/// The period in which assistants may suggest at most `SUGGESTIONS_MAX` changes. See
+/// [`State::may_suggest`].
 const SUGGESTIONS_COUNT_FOR: Duration = Duration::from_hours(1);
 const SUGGESTIONS_MAX: usize = 20;
 
-/// How many of the other changes that have ended are kept. People only want to know what became of
-/// them.
+/// How many ended changes are kept that never ran, or are too old to undo. People only want to know
+/// what became of them.
 const ENDED_CHANGES_MAX: usize = 30;
 
-/// How many partitions the plans of these changes concern together, and also those of drained
-/// brokers. Otherwise, the replicated state of a large cluster does not fit into a Raft snapshot.
+/// How many partitions the stored plans of ended changes may contain together. The drains of
+/// brokers that are still drained have a separate budget of the same size. With more, the
+/// replicated state of a large cluster would not fit into a Raft snapshot.
 const PLANNED_PARTITIONS_MAX: usize = 30_000;
 
 /// How many attempts in a row may fail before a change ends.
 const FAILED_ATTEMPTS_MAX: u16 = 4;
 
-/// The same for the removal of a throttle, which must not stay. The attempts take about an hour.
+/// How many attempts in a row may fail to remove a change's throttle. The limit is high, because a
+/// throttle must not stay. The attempts take about an hour.
 const CLEANUP_ATTEMPTS_MAX: u16 = 360;
 
 impl State {
@@ -56,11 +59,12 @@ impl State {
         queue
     }
 
-    /// Returns the changes of the queue that may take a step: the first one, and the demotions that
-    /// pass it while it waits for a follower.
+    /// Returns the queued changes that may take a step now: the first one, and the demotions that
+    /// overtake it while it waits for a follower.
     ///
-    /// A demotion passes no change that has replicas left to move, because it was planned for the
-    /// replicas after that change. It passes another demotion only if that one waits too.
+    /// A demotion never overtakes a change that has replicas left to move, because it was planned
+    /// for the replicas after that change. It overtakes another demotion only if that one waits
+    /// too.
     pub(crate) fn changes_at_turn(&self) -> Vec<(ChangeId, &Change)> {
         let mut at_turn = Vec::new();
         for (id, change) in self.queue() {
@@ -91,14 +95,16 @@ impl State {
 
     /// Returns whether Tanist may repeat the request of a change whose plan is out of date.
     ///
-    /// A request that has missed its goal gets one more plan, and no third one: another tool may
-    /// work against it. Tanist's own changes have their own rules for another attempt.
+    /// A request that has missed its goal gets a second plan, but no third one, because another
+    /// tool may be working against it. Changes that Tanist itself has requested are not repeated
+    /// here, but by their own rules.
     pub(crate) fn may_plan_again(&self, change: &Change) -> bool {
         let mut earlier = change.replaces;
         while let Some(id) = earlier {
             match self.changes.get(&id) {
                 Some(old) if !old.status.is_unfinished() => earlier = old.replaces,
-                // A forgotten change may have been unfinished too.
+                // An earlier plan has already missed the goal, or may have, if its change is no
+                // longer stored.
                 _ => return false,
             }
         }
@@ -106,7 +112,8 @@ impl State {
         change.by != Actor::Tanist
     }
 
-    /// Returns the plans that will have been carried out when a new change moves partitions.
+    /// Returns the plans of the running changes in the queue. A new change that moves partitions
+    /// runs after all of them.
     pub(crate) fn queued_plans(&self) -> Vec<Arc<ChangePlan>> {
         self.queue()
             .into_iter()
@@ -124,9 +131,10 @@ impl State {
             .collect()
     }
 
-    /// Returns the lost replicas that should return. A drain during the present outages may have
-    /// taken a broker's replicas away on purpose. An earlier one cannot: Tanist remembers
-    /// only what the broker had afterwards.
+    /// Returns the lost replicas that Tanist should give back to each broker. A broker that was
+    /// drained during the present outages is left out, because the drain may have removed its
+    /// replicas on purpose. An earlier drain does not matter, because Tanist remembers only the
+    /// replicas that the broker had after it.
     pub(crate) fn replicas_to_return(
         &self,
         metadata: &ClusterMetadata,
@@ -186,8 +194,8 @@ impl State {
         }
     }
 
-    /// Returns the brokers of this change, if it is a demotion that may run. One that has nothing to
-    /// move is done at once.
+    /// Returns the brokers of this change, if it is a demotion that is running or done. `Done` is
+    /// included, because a demotion that has nothing to move is done at once.
     fn approved_demotion(&self, id: Option<ChangeId>) -> BTreeSet<BrokerId> {
         if let Some(change) = id.and_then(|id| self.changes.get(&id))
             && matches!(change.status, ChangeStatus::Running | ChangeStatus::Done)
@@ -203,9 +211,9 @@ impl State {
             .is_some_and(|change| change.status == ChangeStatus::Done)
     }
 
-    /// Forgets the orders from before a failover of partitions that a finished change has moved to
-    /// other brokers. If they return to the same brokers one day, a failback must not take back
-    /// what people have requested since.
+    /// When a change has moved partitions to other brokers, forgets their saved replica orders from
+    /// before a failover. If the partitions return to the old brokers one day, a failback must not
+    /// take back what people have requested since.
     fn forget_replaced_orders(&mut self, id: ChangeId) {
         let Some(change) = self.changes.get(&id) else {
             return;
@@ -292,16 +300,17 @@ impl State {
                         && *status == ChangeStatus::Running
                         && !change.plan.request.is_recovery()
                     {
-                        // The pause has removed the throttle, so the change begins again. It skips
-                        // what is done.
+                        // A resumed change begins again at its first step, because the pause has
+                        // removed its throttle. It skips the moves that are done.
                         change.steps_done = 0;
                         change.failed_attempts = 0;
                         change.throttle_bytes_per_s = None;
                     }
 
-                    // There is nothing left to remove.
+                    // A change that is done has no throttle left to remove.
                     change.needs_cleanup &= *status != ChangeStatus::Done;
-                    // The language model has doubts that no person has seen.
+                    // If a change goes back to waiting for an approval, the language model has
+                    // doubts that no person has seen. So earlier approvals no longer count.
                     if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
                         change.approvals_needed = change.approvals_needed.max(1);
                         change.reviewed_at = Some(record.at);
@@ -430,15 +439,17 @@ impl State {
         note_replaced_epochs(change, plan, outcome);
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
-                // The trio leader tries again if this has failed. It is no reason to end the
-                // change.
+                // A failed adjustment of the throttle is no reason to end the change. The trio
+                // leader tries again.
                 note_throttle(change, bytes_per_s, outcome.status);
                 return;
             }
             ChangeStage::Step(index) => {
                 if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
                     change.steps_done = change.steps_done.max(index.saturating_add(1));
-                    // Otherwise, Tanist would add these replicas again after an incident.
+                    // Forget the saved replica orders of partitions from which the change removes
+                    // replicas. Otherwise, Tanist would take these replicas for lost, and add them
+                    // again after an incident.
                     for moved in change
                         .plan
                         .replica_changes()
@@ -453,7 +464,8 @@ impl State {
                     }
                 }
 
-                // If the outcome is unknown, Kafka may have carried the step out.
+                // The change needs its final cleanup unless the step has certainly not run. If the
+                // outcome is unknown, Kafka may have carried the step out.
                 change.needs_cleanup |=
                     outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
             }
@@ -474,7 +486,8 @@ impl State {
     }
 
     fn forget_old_changes(&mut self) {
-        // Without its drain, a drained broker would get replicas again.
+        // Keep the drain of each broker that is still drained. Without that change in the state,
+        // the broker would get replicas again.
         let carried_out = self
             .changes
             .iter()
@@ -507,7 +520,8 @@ impl State {
             } else if drained_partitions + partitions <= PLANNED_PARTITIONS_MAX {
                 drained_partitions += partitions;
             } else {
-                // The broker stays drained, but its replicas can no longer be moved back.
+                // There is no room for the drain's steps, so keep only its request. The broker
+                // stays drained, but its replicas can no longer be moved back.
                 forget_steps(change);
             }
         }
@@ -525,7 +539,8 @@ impl State {
                     && matches!(change.status, ChangeStatus::OutOfDate { .. })
                     && !change.has_begun()
                 {
-                    // Its new plan and its alert need only the request.
+                    // Keep an outdated change without its steps. Planning it again and alerting
+                    // about it need only its request.
                     kept += 1;
                     forget_steps(change);
                 } else {
@@ -546,9 +561,11 @@ fn forget_steps(change: &mut Change) {
     plan.finally = None;
 }
 
-/// Gives a new change what still counts of the one that it replaces.
+/// Copies to a new change what still applies from the change that it replaces: the count of deleted
+/// records, and the approvals if they still hold.
 fn inherit(change: &mut Change, old: &Change) {
-    // The limit for deleted records holds for the whole request.
+    // Keep the count, because the limit for deleted records holds for the whole request, and not
+    // for each plan.
     change.excess_records = old.excess_records;
 
     if change.approvals_needed == 0 && !old.status.is_unfinished() {
@@ -558,7 +575,8 @@ fn inherit(change: &mut Change, old: &Change) {
     }
 }
 
-/// Notes the elections of a plan that Kafka's metadata has confirmed.
+/// Notes the leader epochs that the confirmed elections of a plan have replaced. The change can end
+/// only once the metadata shows newer epochs.
 fn note_replaced_epochs(change: &mut Change, plan: &Plan, outcome: &Outcome) {
     if change.has_ended() {
         return;
@@ -577,7 +595,7 @@ fn note_replaced_epochs(change: &mut Change, plan: &Plan, outcome: &Outcome) {
     }
 }
 
-/// Notes which limit applies after an attempt to change the throttle of a change.
+/// Notes which throttle rate applies after an attempt to adjust the throttle of a change.
 fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
     let planned = change
         .plan
@@ -589,7 +607,8 @@ fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
     let now = match status {
         OutcomeStatus::Done => bytes_per_s,
         OutcomeStatus::NotDone => before,
-        // Some brokers may have the lower value.
+        // If the result is partial or unknown, assume the lower rate, because some brokers may have
+        // it.
         _ => before.min(bytes_per_s),
     };
     change.throttle_bytes_per_s = (now < planned).then_some(now);
@@ -597,7 +616,9 @@ fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
 
 /// Counts a failed attempt, and gives up the step or the cleanup after too many in a row.
 fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, outcome: &Outcome) {
-    // The step must be repeated, but a follower that lags now and then must not end the change.
+    // A step that was not sent because a follower lacks records must be repeated. But it does not
+    // add to the failed attempts, because a follower that lags now and then must not end the
+    // change.
     let waits = StepStatus::NotSent(NotSentReason::MissingRecords);
     if outcome.steps.iter().any(|step| step.status == waits) {
         change.failed_attempts = change.failed_attempts.max(1);
@@ -635,7 +656,7 @@ fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, out
             change.ended_at = Some(at);
             change.replaced_epochs.clear();
         }
-        // From now on, `tanist risks` reports the throttle.
+        // Give up on removing the throttle. From now on, `tanist risks` reports it.
         ChangeStage::Cleanup => {
             change.needs_cleanup = false;
             change.rates_left_on.clear();
