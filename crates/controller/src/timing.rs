@@ -1,4 +1,5 @@
-//! The controller's tick, and how well this node keeps it.
+//! The interval of the controller's tick, and the measurement of how late the ticks of this node
+//! are.
 
 use std::time::Duration;
 
@@ -40,8 +41,8 @@ impl LocalTimings {
     }
 }
 
-/// How often the controller gets a tick. This delays the detection of a silent broker by at most a
-/// twentieth.
+/// How often the controller gets a tick. Waiting for the next tick delays the detection of a silent
+/// broker by at most a twentieth of the timeout.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use tanist_failover::policy::{Limits, METADATA_LAG_AGE_MAX};
 use tanist_model::audit::record::{ChangesDenied, TrioLeaderFitness, UnfitToLead};
 use tanist_model::basics::ids::NodeId;
 
-/// How recently the new trio leader must have reached the active controller: two readings and two
-/// reports. A node that reached it only a little later than the old trio leader has the same
-/// problem.
+/// A node can take over only if it has reached Kafka's active controller within this time, which
+/// spans two readings and two reports. If its last contact was only a little later than that of the
+/// old trio leader, it has the same problem.
 const CONTROLLER_OK_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns why this node should give up the leadership, if it should.

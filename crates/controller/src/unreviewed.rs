@@ -16,11 +16,12 @@ use tanist_model::failover::plan::Origin;
 use tanist_model::failover::review::{NoReview, PlanStage, ProceedReason, ReviewOutcome};
 use tanist_review::new_leaders;
 
-/// Limits the memory. If more plans lack an answer at once, the oldest can lose its review.
+/// The most plans that the list keeps, to limit its memory. If more plans wait for the language
+/// model at once, the oldest is dropped and may get no review.
 const PLANS_MAX: usize = 16;
 
-/// Frees the plans that never get an answer of their own, such as withdrawn ones. A question and
-/// its answer take far less time.
+/// A plan is dropped from the list after this time, because some plans never get a review of their
+/// own, such as withdrawn ones. A review takes far less time.
 const KEPT_FOR: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Default)]
@@ -38,12 +39,13 @@ pub(super) struct UnreviewedPlan {
     pub(super) wall_ms: u64,
     /// `None` until the plan has ended.
     pub(super) outcome: Option<OutcomeStatus>,
-    /// Whether this node has asked about it since it became the trio leader.
+    /// Whether this node has asked the language model about the plan since it became the trio
+    /// leader.
     pub(super) is_asked: bool,
 }
 
 impl UnreviewedPlans {
-    /// Takes the next committed audit record.
+    /// Updates the list with the next committed audit record.
     pub(super) fn note(&mut self, record: &AuditRecord) {
         self.plans
             .retain(|plan| record.at.since(plan.decision.snapshot.taken_at) < KEPT_FOR);
@@ -73,7 +75,8 @@ impl UnreviewedPlans {
                     is_asked: false,
                 });
             }
-            // The next attempt gets the review.
+            // This plan has changed nothing, so it needs no review. The next attempt gets one
+            // instead.
             Body::Outcome(outcome) if outcome.changed_nothing() => {
                 self.plans
                     .retain(|plan| plan.decision.plan_digest != Some(outcome.plan));
@@ -90,8 +93,8 @@ impl UnreviewedPlans {
         }
     }
 
-    /// Returns whether a plan of this incident has run, and the trio leader has yet to ask about
-    /// it.
+    /// Returns whether a plan of this incident has run, and the trio leader has not yet asked the
+    /// language model about it.
     pub(super) fn has_unasked(&self, incident: IncidentId) -> bool {
         self.plans.iter().any(|plan| {
             plan.incident == incident && plan.stage == PlanStage::HasRun && !plan.is_asked
@@ -120,12 +123,14 @@ fn stage_if_unreviewed(decision: &Decision) -> Option<PlanStage> {
     let origin = &decision.plan.as_ref()?.origin;
     let lacks_answer = match decision.review? {
         ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => true,
-        // A failback has waited for as long as an answer can take.
+        // The model has missed the deadline, but may still answer. A failback is the exception: it
+        // has already waited for as long as an answer can take.
         ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline)) => {
             !matches!(origin, Origin::Failback { .. })
         }
         ReviewOutcome::Proceed(_) => false,
-        // The doubt can be about an earlier plan. The approver should read about this one.
+        // The model's doubt can be about an earlier plan. If a person must approve the present
+        // plan, it needs a review of its own for that person to read.
         ReviewOutcome::Hold(_) => matches!(decision.verdict, DecidedAction::AwaitApproval { .. }),
     };
     if !lacks_answer {

@@ -1,8 +1,9 @@
-//! Keeps the account of each outage: when partitions stopped taking writes, and when all took them
-//! again. It looks at the partitions, whatever Tanist has planned or done.
+//! Measures each write outage: when partitions stopped accepting writes, and when all of them
+//! accepted writes again. The measurement looks only at the partitions, not at Tanist's plans.
 //!
-//! A failover must not wait for a pass over 200,000 partitions. So the trio leader only notes what
-//! it sees, and judges and records that when no plan runs.
+//! A failover must not wait for a pass over 200,000 partitions. So the trio leader only saves its
+//! view of the cluster (a sighting). It evaluates the sightings and records the outages when no
+//! plan runs.
 
 mod sighting;
 
@@ -22,10 +23,11 @@ use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
 
-/// The regular metadata shows a change within this time.
+/// The regular metadata readings show a change in the cluster within this time.
 const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 
-/// Each sighting keeps its metadata in memory, so a plan that hangs must not defer more of them.
+/// The most sightings (saved views of the cluster) that wait to be evaluated while a plan runs.
+/// Each keeps its metadata in memory, so a plan that hangs must not let them pile up.
 const DEFERRED_MAX: usize = 8;
 
 /// The outages that one trio leader watches, by their incident.
@@ -34,24 +36,27 @@ pub(super) struct OutageAccounts {
     open: BTreeMap<Option<IncidentId>, Account>,
     /// Outages whose end is not recorded yet, with the time of that end.
     ended: Vec<(Option<IncidentId>, Timestamp, WriteOutage)>,
-    /// No time is counted twice for an incident, however old a sign is.
+    /// For each incident, the time up to which its write outages are counted. A later outage never
+    /// begins before this time, however old its signs are, so no time is counted twice.
     counted_until: BTreeMap<Option<IncidentId>, Timestamp>,
     newest: Option<Sighting>,
     deferred: Vec<Sighting>,
     /// When this trio leader first saw the cluster.
     watched_since: Option<Timestamp>,
-    /// When brokers confirmed the last plan. The regular metadata is less precise.
+    /// When the brokers confirmed the result of the last plan. This dates the end of an outage more
+    /// precisely than the regular metadata readings do.
     verified_at: Timestamp,
 }
 
 #[derive(Debug)]
 struct Account {
-    /// `outage.lasted` is the part before this time, which earlier leaders have seen.
+    /// From when this trio leader counts the outage. `outage.lasted` holds the part before this
+    /// time, which earlier trio leaders have seen.
     since: Timestamp,
     outage: WriteOutage,
-    /// When this trio leader noticed it, or last recorded it.
+    /// When this trio leader noticed the outage, or last wrote an audit record about it.
     noted_at: Timestamp,
-    /// Those that the last sighting showed, sorted.
+    /// The partitions that were blocked in the last sighting, sorted.
     partitions: Vec<PartitionId>,
 }
 
@@ -84,8 +89,8 @@ impl OutageAccounts {
 
     /// Notes what the cluster looks like now. Must be called in each decision round.
     pub(super) fn look(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
-        // A new trio leader can have metadata from before a failover that has long ended the
-        // outage.
+        // A new trio leader waits for current metadata. Its old metadata can be from before a
+        // failover, and would show an outage that has long ended.
         if self.newest.is_none() && snapshot.missing.contains(&MissingData::ClusterMetadata) {
             return;
         }
@@ -131,7 +136,8 @@ impl OutageAccounts {
             ));
         }
         for (incident, account) in &mut self.open {
-            // The next metadata probably shows that the last plan has ended the outage.
+            // Record no ongoing outage just after a plan. The next metadata will probably show that
+            // the plan has ended the outage.
             if now.since(self.verified_at) >= SHOWN_WITHIN
                 && account.is_record_due(*incident, state, now)
             {
@@ -140,7 +146,8 @@ impl OutageAccounts {
             }
         }
 
-        // Raft has dropped the batch with its end.
+        // An outage can be open in the replicated state although this trio leader has ended it.
+        // Raft has then dropped the batch with that audit record, so record the end again.
         for (incident, _, recorded) in &state.write_outages {
             if !self.open.contains_key(incident)
                 && outages.iter().all(|(other, _)| other != incident)
@@ -191,11 +198,13 @@ impl OutageAccounts {
                 continue;
             };
 
-            // Writes often wait for some seconds before there is an incident.
+            // Writes often wait for some seconds before an incident opens. They are first counted
+            // without an incident, and then the incident's account takes that time over.
             let is_taken_over =
                 incident.is_none() && self.open.values().any(|other| other.since <= account.since);
-            // If clients still write, only Tanist had lost the broker. That sign needs care:
-            // after a failover, old metadata credits the new leaders' traffic to the old one.
+            // If clients still write to the broker, there was no outage: only Tanist could not
+            // reach it. Trust this sign only if no plan has ended since the outage began. After a
+            // failover, old metadata credits the new leaders' traffic to the old leader.
             let was_mistaken = self.verified_at < account.since
                 && account.outage.brokers.len() == 1
                 && account
@@ -223,7 +232,8 @@ impl OutageAccounts {
         } = blocked;
         let is_from_offsets = seen.unseen.contains(&Unseen::BetweenReadings);
 
-        // If writes wait at the first reading after an election, that election has not helped.
+        // If writes already wait at the first reading of the offsets after an election, the
+        // election has not helped. So count this outage from the end of the previous one.
         if is_from_offsets
             && let Some(&last_end) = self.counted_until.values().max()
             && since.since(last_end) <= LOG_END_OFFSET_INTERVAL
@@ -270,7 +280,8 @@ impl Account {
         }
     }
 
-    /// An outage that a failover ends at once gets only the audit record of its end.
+    /// Returns whether this ongoing outage needs an audit record now. The first one is delayed, so
+    /// that an outage that a failover ends at once gets only the audit record of its end.
     fn is_record_due(&self, incident: Option<IncidentId>, state: &State, now: Timestamp) -> bool {
         let quiet_for = now.since(self.noted_at);
         match state
@@ -279,7 +290,8 @@ impl Account {
             .find(|(known, ..)| *known == incident)
         {
             None if incident.is_some() => quiet_for >= SHOWN_WITHIN,
-            // By then, a stuck partition has an incident.
+            // An outage without an incident is recorded late. If a partition is stuck, an incident
+            // opens within this time, and the outage is recorded under that incident.
             None => quiet_for >= 2 * PERSISTENT_AFTER,
             Some((_, recorded_at, recorded)) => {
                 let has_changed = recorded.brokers != self.outage.brokers

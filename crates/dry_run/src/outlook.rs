@@ -16,10 +16,10 @@ const RECONNECT_TIME: Duration = Duration::from_secs(1);
 /// By default, a leader removes a follower that does not fetch after 30 to 45 s.
 const ISR_SHRINKS_AFTER: Duration = Duration::from_secs(40);
 
-/// What the time that clients wait depends on.
+/// The inputs for the estimate of how long clients wait after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutageFactors {
-    /// Of the failed broker, as leader or follower.
+    /// How many partitions the failed broker hosts, as leader or follower.
     pub partitions: u64,
     /// Kafka's `broker.session.timeout.ms`.
     pub session_timeout: Duration,
@@ -30,7 +30,8 @@ pub struct OutageFactors {
     pub smaller_isr_helps: bool,
     /// `detect.timeout`
     pub timeout: Duration,
-    /// `llm.failover_waits`. The estimates assume that the model needs all of it.
+    /// `llm.failover_waits`: how long a failover waits for its review. The estimates assume that
+    /// the language model needs all of this time.
     pub failover_waits: Duration,
     /// `isolate.after`, if `isolate.command` is set.
     pub isolate_after: Option<Duration>,
@@ -74,7 +75,8 @@ impl OutageFactors {
         }
     }
 
-    /// Returns the time for writes with acks=all, and that for other requests.
+    /// Returns how long clients wait if Tanist fails over: first for writes with acks=all, then for
+    /// other requests.
     fn with_tanist(&self, failure: BrokerFailure) -> [Duration; 2] {
         let times = CrashOutage::of(self.partitions);
         let kafka_alone = times.kafka_alone(self.session_timeout);
@@ -88,13 +90,13 @@ impl OutageFactors {
             kafka_alone
         };
 
-        // Kafka does not wait for Tanist.
+        // Kafka's own failover does not wait for Tanist, so its time is the upper limit.
         let after = |detection: Duration, time: Duration| (detection + time).min(kafka_alone);
         match failure {
             BrokerFailure::Crash => [acks_all, others].map(|time| after(Duration::ZERO, time)),
             BrokerFailure::Hang => [acks_all, others].map(|time| after(self.timeout, time)),
-            // Its packets are lost, so Tanist waits for the timeout. The broker returns to the ISR
-            // at once.
+            // Packets to the broker are lost, so Tanist waits for `detect.timeout`. Writes with
+            // acks=all wait no longer than others, because the broker returns to the ISR at once.
             BrokerFailure::ClientsCutOff => [self.timeout + others; 2],
             BrokerFailure::DiskStalled => {
                 // Without a fast failover, the new leaders remove the broker from the ISRs after

@@ -27,8 +27,8 @@ use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::operator::dry_run::{Replay, TriedSetting};
 
-/// The settings whose effect the audit records can show. The others decide when a decision is made,
-/// or belong to changes.
+/// The settings that a replay can try with other values. The audit records cannot show the effect
+/// of the remaining settings, which control when a decision is made, or apply to requested changes.
 const TRIABLE: [&str; 9] = [
     "act.mode",
     "act.fast_failover",
@@ -48,8 +48,8 @@ pub enum ReplayResult {
     Differs { what: String },
 }
 
-/// Replays the decisions of an incident. `entries` contain them, oldest first, and the audit
-/// records of their settings.
+/// Replays the decisions of an incident. `entries` must contain these decisions, oldest first, and
+/// the audit records of the settings under which they were made.
 pub fn answer(question: &Replay, entries: &[AuditEntry]) -> OperatorResponse {
     match replay_incident(question, entries) {
         Ok(view) => OperatorResponse::Replayed(Box::new(view)),
@@ -275,7 +275,8 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     }
 }
 
-/// Returns no result if detection finds nothing now.
+/// Makes a recorded decision again, and returns its finding and its planning result. Both are
+/// `None` if detection finds nothing this time.
 fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Option<PlanningResult>) {
     match (&decision.finding, &decision.plan) {
         (finding, Some(plan)) if decision.is_earlier_plan => {
@@ -299,8 +300,8 @@ fn inaction_again(
         return Some(inaction);
     }
 
-    // The snapshot says neither how many attempts the incident has had, nor whether it has a
-    // review.
+    // Take these two reasons from the recorded verdict. They cannot be computed again, because the
+    // snapshot says neither how many attempts the incident has had, nor whether it has a review.
     match decision.verdict {
         DecidedAction::DoNothing(Inaction::RetriesExhausted) => Some(Inaction::RetriesExhausted),
         DecidedAction::DoNothing(Inaction::AwaitsReview)
@@ -312,7 +313,8 @@ fn inaction_again(
     }
 }
 
-/// The plan of a failback or undo contains the original replica order, so it can be made again.
+/// Replays a plan that has no finding. A failback or an undo is planned again, from the original
+/// replica order in the recorded plan. Other plans are only checked again by the guard.
 fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> PlanningResult {
     let planned = match &recorded.origin {
         // The snapshot does not say which replicas a reassignment removes. Only the guard decides

@@ -47,8 +47,8 @@ const LEADER_GROUPS_MAX: usize = 2_000;
 
 /// Answers a question about one failure, or about all single failures.
 ///
-/// The latter takes seconds in a large cluster. `progress` learns how many of them are done, and
-/// how many there are.
+/// Forecasting all single failures takes seconds in a large cluster. So `progress` is called with
+/// the number of failures that are done, and their total.
 pub fn answer(
     cluster: &ClusterSnapshot,
     question: &WhatIf,
@@ -67,7 +67,7 @@ pub fn answer(
     }
 }
 
-/// A snapshot, with what all forecasts for it share.
+/// A snapshot of the cluster, with the data that all forecasts for this snapshot share.
 struct DryRun<'a> {
     cluster: &'a ClusterSnapshot,
     metadata: &'a ClusterMetadata,
@@ -90,7 +90,7 @@ struct Failure {
 /// What a failure leaves behind, with Tanist or without it.
 struct Aftermath {
     forecast: Forecast,
-    /// For each partition that a failed broker leads now.
+    /// The leader after the failure, for each partition that one of the failing brokers leads now.
     leaders: BTreeMap<PartitionId, Option<BrokerId>>,
     /// Whether any partition with a failed broker in its ISR accepts writes in the end.
     recovers: bool,
@@ -160,7 +160,7 @@ impl<'a> DryRun<'a> {
             &self.cluster.failures.throttles,
             self.metadata,
             |_, partition, member| {
-                // Any other old leader may recover while it is in the ISR.
+                // An old leader that has not crashed may recover while it is still in the ISR.
                 let has_crashed = fault == BrokerFailure::Crash && partition.leader == Some(member);
                 !has_crashed && partition.leader.is_some_and(|old| brokers.contains(&old))
             },
@@ -198,7 +198,8 @@ impl<'a> DryRun<'a> {
             .map(FailureTarget::Broker)
             .collect();
 
-        // If all brokers are in one rack, nothing is left without it.
+        // Forecast the failure of a rack only if there are several. The loss of the only rack would
+        // leave no broker.
         if racks.len() > 1 {
             targets.extend(racks);
         }
@@ -311,7 +312,8 @@ impl<'a> DryRun<'a> {
         Ok(view)
     }
 
-    /// Accepts "b" for the rack "eu-west-1b".
+    /// Returns the target with the full name of its rack. People may write "b" for the rack
+    /// "eu-west-1b".
     fn meant(&self, target: &FailureTarget) -> FailureTarget {
         let racks = self
             .metadata
@@ -339,7 +341,8 @@ impl<'a> DryRun<'a> {
         self.cluster.failures.is_down(broker) || state.is_some_and(BrokerState::is_out_of_service)
     }
 
-    /// `changed` are the partitions as Tanist's plans leave them. Kafka does the rest, if it
+    /// Returns the state of the `affected` partitions after a failure. `changed` holds the
+    /// partitions as Tanist's plans leave them. Kafka then elects the remaining leaders, if it
     /// notices the failure.
     fn aftermath(
         &self,
@@ -380,8 +383,8 @@ impl<'a> DryRun<'a> {
         aftermath
     }
 
-    /// Kafka elects the first replica in the list that is in the ISR, or else in the ELR
-    /// (`PartitionChangeBuilder`).
+    /// Returns the partition's leader after Kafka has reacted to the failure. Kafka elects the
+    /// first replica in the list that is in the ISR, or else in the ELR (`PartitionChangeBuilder`).
     fn leader_after(&self, failure: &Failure, partition: &Partition) -> Option<BrokerId> {
         let leader = partition.leader?;
         if !failure.brokers.contains(&leader) || !failure.fault.stops_process() {
@@ -411,8 +414,8 @@ impl<'a> DryRun<'a> {
         })
     }
 
-    /// Returns what a failure means for a partition that this broker leads in the end. `None` if it
-    /// means nothing.
+    /// Returns how a failure affects a partition, given that `leader` leads it afterwards. Returns
+    /// `None` if the partition is not affected.
     fn consequence(
         &self,
         failure: &Failure,
@@ -450,8 +453,9 @@ impl<'a> DryRun<'a> {
         (then < present.settled).then_some(Consequence::Worse(then))
     }
 
-    /// The guard allows an isolation without an approval only for a single broker that no partition
-    /// and no controller needs.
+    /// Returns after which time Tanist would isolate the failed broker without an approval, or
+    /// `None` if it would not. The guard allows that only for a single broker that no partition and
+    /// no controller needs.
     fn isolates_after(
         &self,
         failure: &Failure,
@@ -510,7 +514,8 @@ impl<'a> DryRun<'a> {
             return None;
         }
 
-        // The time is that of the slowest partition that works in the end.
+        // The estimate is for the slowest partition that works again in the end. So ignore the
+        // partitions that stay offline or below their minimum ISR.
         let stopped: BTreeSet<_> = with_tanist
             .forecast
             .offline
@@ -687,7 +692,8 @@ impl<'a> DryRun<'a> {
             load.partitions_led = load.partitions_led.saturating_sub(1);
             load.internal_partitions_led = load.internal_partitions_led.saturating_sub(internal);
 
-            // The sum was measured when the broker may have led other partitions.
+            // The broker's total traffic was measured when it may have led other partitions. So set
+            // it to zero when the broker leads nothing any more, instead of leaving a remainder.
             if let Some(sum) = &mut load.bytes_in_per_sec {
                 *sum = if load.partitions_led == 0 {
                     0

@@ -150,9 +150,9 @@ fn evaluate_group(
         .collect()
 }
 
-/// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own,
-/// because a lasting objection to one of them, or its unreplicated records, must not hold back the
-/// others.
+/// Returns one joint plan for a group of brokers that have failed together. Returns `None` if each
+/// broker needs a decision of its own. That is the case if the guard has a lasting objection to the
+/// joint plan, or if followers may lack records: one broker must not hold back the others.
 pub fn evaluate_together(
     group: &[Finding],
     snapshot: &Snapshot,
@@ -235,7 +235,8 @@ fn remedy_for(
         let votes = count_votes(finding.broker, snapshot, policy);
         let inaction = match abstention_objection(finding, snapshot, policy) {
             Some(objection) => Inaction::Held(vec![objection]),
-            // The votes have ended, but not because the broker responds again.
+            // Most nodes can no longer observe the broker. That ends their votes against it, but
+            // does not mean that it responds again.
             None if votes.unavailable >= votes.needed => {
                 Inaction::NothingToDo(FindingKind::Unknown)
             }
@@ -270,7 +271,7 @@ pub fn apply_guard(
     }))
 }
 
-/// Returns the objection if only abstaining nodes prevent a majority.
+/// Returns an objection if a majority against the broker is missing only because nodes abstain.
 ///
 /// When most brokers are down, every node's health score gets worse and none may vote. Without this
 /// objection, Tanist would not say why it does nothing.
@@ -326,8 +327,9 @@ pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
     retain_partitions(snapshot, needed)
 }
 
-/// Returns the partitions of a broker that Kafka has replaced without Tanist. No decision depends
-/// on them, but only they tell the audit log who took over.
+/// Returns the partitions of a failed broker for which Kafka has elected new leaders without
+/// Tanist. No decision depends on them, but they are kept so that the audit log shows which brokers
+/// took over.
 fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<PartitionId> {
     let broker = evaluated.finding.broker;
     let is_over = matches!(
@@ -339,7 +341,8 @@ fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<Parti
         return Vec::new();
     };
 
-    // After a failover by Tanist, only a fence can have moved further partitions.
+    // If Tanist has already failed the broker over, Kafka can have moved further partitions only by
+    // fencing the broker.
     let has_tanist_moved_all = !outage.moved_away.is_empty() && snapshot.metadata.is_active(broker);
     if !is_over || is_follower || has_tanist_moved_all {
         return Vec::new();
@@ -358,7 +361,8 @@ pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
         needed.extend(partitions_of(&[broker].into(), &snapshot.metadata));
     }
 
-    // The guard asks which leaders wait for a follower.
+    // Also keep the partitions that have a stalled follower. The guard looks up their leaders to
+    // see which of them wait for that follower.
     needed.extend(
         snapshot
             .stalled_followers
@@ -366,7 +370,8 @@ pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
             .flat_map(PartitionSet::iter),
     );
 
-    // One partition of each topic that a change moves puts the topic's name into the audit log.
+    // Also keep one partition of each topic that a change moves, so that the topic's name is in the
+    // audit log.
     let mut topics = BTreeSet::new();
     for step in &plan.steps {
         if let Action::Change(change) = &step.action {

@@ -12,13 +12,15 @@ use tanist_model::kafka::metadata::Partition;
 #[derive(Debug)]
 pub(crate) struct FetchCheck<'a> {
     snapshot: &'a Snapshot,
-    /// The working leaders that wait for each follower. `None` stands for the leaders of partitions
-    /// that the snapshot in an audit record lacks.
+    /// For each stalled follower, the leaders whose writes wait for it, except failed leaders.
+    /// `None` stands for the leader of a partition that was pruned from the snapshot of an audit
+    /// record.
     waiting_leaders: BTreeMap<BrokerId, BTreeSet<Option<BrokerId>>>,
 }
 
 impl<'a> FetchCheck<'a> {
-    /// `failed` are the brokers that the plan replaces. A follower is not to blame if they wait.
+    /// `failed` are the brokers that the plan replaces. If writes on one of these brokers wait for
+    /// a follower, that does not count against the follower.
     pub(crate) fn new(snapshot: &'a Snapshot, failed: &BTreeSet<BrokerId>) -> Self {
         let mut waiting_leaders = BTreeMap::new();
         for (follower, stalled) in &snapshot.stalled_followers {
@@ -35,8 +37,8 @@ impl<'a> FetchCheck<'a> {
         }
     }
 
-    /// Returns the members of the ISR that would not fetch if `leader` led in a new epoch, once for
-    /// each cause. With `None`, every member counts as a follower.
+    /// Returns the members of the ISR that would not fetch if `leader` led the partition in a new
+    /// epoch. A member appears once for each cause. If `leader` is `None`, all members are checked.
     pub(crate) fn obstacles(
         &self,
         id: &PartitionId,
@@ -58,7 +60,8 @@ impl<'a> FetchCheck<'a> {
                 obstacles.push((member, ElectionObstacle::Throttle));
             }
 
-            // If only the old leader waits for it, that leader may be the cause.
+            // A stalled follower is an obstacle if the leader stays, or if it stalls another leader
+            // too. If only the old leader waits for it, the fault may be with that leader.
             if snapshot.writes_wait_for(member, id)
                 && (leader == partition.leader || self.stalls_other_leader(member, partition))
             {

@@ -145,7 +145,8 @@ pub fn log_dir(path: &str, volume_bytes: Option<(u64, u64)>) -> LogDirState {
     }
 }
 
-/// Panics with the line that it cannot parse.
+/// Builds a snapshot and a policy from the lines of a fixture. Panics if a line cannot be parsed,
+/// and shows that line.
 pub fn parse(text: &str) -> (Snapshot, Policy) {
     let mut builder = SnapshotBuilder::new();
     let lines: Vec<&str> = text
@@ -429,7 +430,7 @@ impl SnapshotBuilder {
             ["maintenance", broker] => {
                 constraints.maintenance.insert(broker.parse().ok()?);
             }
-            // After the line of that broker's incident.
+            // In a fixture, this line must come after the `incident` line of the same broker.
             ["open-request", broker, range, holder] => {
                 let partitions = numbers(range).map(partition).collect();
                 let request = OpenRequest {
@@ -442,7 +443,7 @@ impl SnapshotBuilder {
                     .open_requests
                     .push(request);
             }
-            // The brokers that the controllers do not need.
+            // `dispensable` lists the brokers that Kafka's controller quorum does not need.
             ["isolate", after, dispensable] => {
                 let after = Duration::from_millis(ms(after));
                 let dispensable = brokers(dispensable).collect();
@@ -578,7 +579,8 @@ impl SnapshotBuilder {
         Some(())
     }
 
-    /// Each partition may lack 100 records.
+    /// Sets how many records a broker lacks in a range of partitions. The limit for each partition
+    /// is 100 records.
     fn missing_records(
         &mut self,
         range: &str,

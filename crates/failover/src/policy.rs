@@ -56,16 +56,16 @@ pub const PLAN_VALID_FOR: Duration = ms(800);
 /// readings, so one broker that hangs does no harm.
 pub const METADATA_LAG_AGE_MAX: Duration = secs(2);
 
-/// Limits that are no settings, because no user has a reason to change them. Tests and the
-/// simulator do.
+/// Fixed limits that the settings file does not offer, because no user has a reason to change them.
+/// Only tests and the simulator use other values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// For one request to Kafka. A failover writes three metadata records for each partition, and
-    /// Kafka accepts at most 10,000 in one request.
+    /// The most partitions in one request to Kafka. A failover writes three metadata records for
+    /// each partition, and Kafka accepts at most 10,000 in one request.
     pub partitions_per_request: u32,
-    /// For one batch when a recovered broker gets its leadership back, and for other plans that are
-    /// not urgent. A failover waits until the batch ends.
+    /// The most partitions in one step of a failback, or of another plan that is not urgent. A
+    /// failover has to wait until such a step ends.
     pub partitions_per_batch: u32,
     /// How many new leader epochs the brokers apply in about a second. They need about 2 ms for each.
     pub epochs_per_second: usize,
@@ -115,11 +115,12 @@ const RACK_WEIGHT: u32 = 1;
 const LOAD_WEIGHT: u32 = 2;
 const HEALTH_WEIGHT: u32 = 2;
 
-/// How many plans may fail for one failure.
+/// How many plans may fail during one failure of a broker, before Tanist stops trying.
 ///
 /// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that
-/// has worked does not count, so new topics cannot use up the attempts. Nor does one that has
-/// certainly changed nothing, as during a short election of a controller (decision 6).
+/// has worked does not count, so the plans for new topics cannot use up the attempts. A plan that
+/// has certainly changed nothing does not count either, as when Kafka briefly has no active
+/// controller (decision 6).
 pub const ATTEMPTS_MAX: u16 = 3;
 
 const MODE_HELP: &str = "\
@@ -318,7 +319,8 @@ impl Policy {
     }
 
     /// Returns how long a broker is the last choice as a new leader after it has lost its
-    /// leadership. This ends at the latest when it leads again.
+    /// leadership. The time is never longer than `act.failback_after`, after which the broker leads
+    /// again.
     pub fn cool_down(&self) -> Duration {
         self.limits.cool_down_max.min(self.act.failback_after)
     }
@@ -331,7 +333,7 @@ impl Policy {
 
 /// Returns the SHA-256 of the canonical JSON of settings or of a plan.
 pub(super) fn digest_of(value: &impl Serialize) -> Digest {
-    // Their serialization cannot fail. The error branch only satisfies the compiler.
+    // Settings and plans can always be serialized. The error branch only satisfies the compiler.
     sha256(&to_canonical_bytes(value).unwrap_or_else(|error| error.to_string().into_bytes()))
 }
 

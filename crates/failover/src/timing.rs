@@ -9,8 +9,8 @@ use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 /// nothing changes.
 pub const ROUND_INTERVAL: Duration = PING_INTERVAL;
 
-/// Signs of one failure reach the leader within this time. The pings that notice it are up to one
-/// interval apart, and the reports about them another one.
+/// The signs of one failure reach the trio leader within this time of each other. The nodes' pings
+/// are up to one interval apart, and their reports add up to another interval.
 pub const NOTICED_TOGETHER_WITHIN: Duration = PING_INTERVAL.saturating_mul(2);
 
 /// Kafka never fences a broker this soon after its last heartbeat.
@@ -23,20 +23,21 @@ pub const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
 /// By default, Kafka has fenced a dead broker after this time, and its partitions have new leaders.
 pub const FENCED_WITHIN: Duration = DEFAULT_SESSION_TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// A follower that works has each record after this time, even if it had to wait once
-/// (`replica.fetch.backoff.ms`). So suspicious partitions are sampled this often.
+/// A working follower has fetched each record within this time, even if it had to back off once
+/// (`replica.fetch.backoff.ms`). So the offsets of suspicious partitions are sampled at this
+/// interval.
 pub const REPLICATED_WITHIN: Duration = Duration::from_secs(1);
 
-/// An offset stands still if two samples show it that are this far apart. Samples can be a little
-/// early.
+/// An offset counts as standing still if it is the same in two samples that are this far apart.
+/// This is a little less than the interval of the samples, because a sample can be early.
 pub const STILL_MIN: Duration = REPLICATED_WITHIN.saturating_sub(Duration::from_millis(100));
 
 /// Two regular readings of the offsets are at least this far apart.
 pub const READING_GAP_MIN: Duration =
     LOG_END_OFFSET_INTERVAL.saturating_sub(Duration::from_secs(1));
 
-/// A high watermark that stands still for this long, although its leader has more records, holds
-/// producers up.
+/// If a high watermark stands still for this long although the leader has more records, Tanist
+/// assumes that producers are waiting for it.
 pub const STOPPED_AFTER: Duration = REPLICATED_WITHIN.saturating_mul(3);
 
 /// How long the followers of a canary partition may take to fetch a record from its leader.
@@ -45,17 +46,18 @@ pub const CANARY_TIMEOUT: Duration = REPLICATED_WITHIN.saturating_mul(5);
 /// How long followers may need to find a few new leaders. They wait after each refused request.
 pub const SETTLES_WITHIN: Duration = REPLICATED_WITHIN.saturating_mul(7);
 
-/// How long a node looks for traffic that shows whether followers work: one reading and one sample.
+/// How long a node waits for traffic that shows whether a leader's followers work. The time covers
+/// one regular reading of the offsets and one sample.
 pub const PROOF_AWAITED_FOR: Duration = LOG_END_OFFSET_INTERVAL.saturating_add(REPLICATED_WITHIN);
 
 /// How long a healthy broker may hold back high watermarks after its start. By then, each of its
 /// replicas keeps up, or Kafka has dropped it from the ISR.
 pub const RECOVERS_WITHIN: Duration = REPLICA_LAG_TIME_MAX.saturating_mul(2);
 
-/// What lasts for this long does not pass by itself.
+/// A problem that has lasted for this long is not expected to end by itself.
 pub const PERSISTENT_AFTER: Duration = FENCED_WITHIN;
 
-/// How long a broker or controller may stay away until that is a ticket.
+/// How long a broker or controller may be down before Tanist raises a ticket alert.
 pub const DOWN_MAX: Duration = Duration::from_mins(5);
 
 /// Like [`DOWN_MAX`], for a broker after a controlled shutdown.

@@ -43,8 +43,8 @@ pub fn group(
             continue;
         };
 
-        // The plan for a gray failure can need an approval, for which a dead neighbour must not
-        // wait.
+        // Do not group a gray failure with other kinds. Its plan can need an approval, and the
+        // failover of a dead broker in the same rack must not wait for that.
         let gray_kind = finding.kind.is_gray().then_some(finding.kind);
         let group = by_rack
             .entry((rack_of(finding.broker, snapshot), failover_kind, gray_kind))
@@ -69,9 +69,9 @@ pub fn group(
     groups
 }
 
-/// Returns whether a broker needs an ordinary failover. One that is back in an ISR after its
-/// failover needs a decision of its own. So does one whose failover a person has rejected, or it
-/// would hold back the others.
+/// Returns whether a broker needs an ordinary failover, which can share a plan with other brokers.
+/// A broker that is back in an ISR after its failover needs a decision of its own. So does a broker
+/// whose failover a person has rejected, because it would hold back the others.
 fn can_share_plan(
     finding: &Finding,
     failover_kind: FailoverKind,
@@ -95,8 +95,8 @@ fn can_share_plan(
         return true;
     };
 
-    // The audit record of a decision about another broker has this broker's load, but not its
-    // partitions.
+    // Derive this from the broker's load, not from its partitions, so that a replay gets the same
+    // result. The audit record of a decision about another broker lacks these partitions.
     let is_back_in_isr = outage.removed_from_isr.len()
         > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);
     health.of(broker).has_failed_again || (outage.attempts < ATTEMPTS_MAX && !is_back_in_isr)

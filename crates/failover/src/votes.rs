@@ -18,20 +18,22 @@ use tanist_model::failover::observation::{
 use tanist_model::failover::snapshot::{ReceivedReport, Snapshot};
 use tanist_model::kafka::authentication::AuthenticationFailure;
 
-/// A broker that pauses this often within some minutes will probably do so again.
+/// A broker counts as one that keeps pausing if it has had this many long pauses within some
+/// minutes. It will then probably pause again.
 const LONG_PAUSES_MIN: u32 = 3;
 
 #[derive(Debug, Clone, Copy)]
 pub struct VoteCount {
     pub(super) unreachable: usize,
     pub(super) refused: usize,
-    /// The refused nodes whose connections were accepted first.
+    /// How many of the `refused` nodes had their connections accepted and then closed.
     closed: usize,
     /// Nodes that still get responses.
     pub(super) contradicting: usize,
     /// Nodes that see the broker as healthy.
     pub(super) reachable: usize,
-    /// The same, and nodes that get responses again but wait until the broker is stable.
+    /// Nodes that see the broker as healthy, plus nodes that get responses again but wait until the
+    /// broker is stable.
     pub(super) responded: usize,
     /// Nodes that tried but cannot observe the broker.
     pub(super) unavailable: usize,
@@ -63,7 +65,8 @@ impl VoteCount {
         self.is_unreachable_for_majority() && !self.mostly_refused()
     }
 
-    /// Returns `true` if there is no majority without the nodes that see [`Reachability::Closed`].
+    /// Returns `true` if the nodes that cannot reach the broker are a majority only with those that
+    /// see [`Reachability::Closed`]. A proxy can close connections too, so a second sign is needed.
     pub(super) fn needs_second_sign(&self) -> bool {
         self.closed > 0 && self.unreachable.minus(self.closed) < self.needed
     }
@@ -281,7 +284,8 @@ pub(super) fn responded_ago(
     times.min()
 }
 
-/// Returns all observations of a broker that count, the leader's own first.
+/// Returns the observations of a broker from all nodes that may vote on it and have a fresh report.
+/// The trio leader's own comes first.
 pub fn broker_observations<'a>(
     broker: BrokerId,
     snapshot: &'a Snapshot,
@@ -303,8 +307,8 @@ pub fn broker_observations<'a>(
 /// Returns whether a broker follows the metadata log, as seen by the node that has counted the most
 /// records.
 ///
-/// While some nodes see the broker as unreachable, only their counts matter, because they start
-/// when the failure begins.
+/// While some nodes see the broker as unreachable, only those nodes are considered. Their counts of
+/// metadata records start when the failure begins.
 pub fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> CatchUpResult {
     let any_unreachable = broker_observations(broker, snapshot, policy)
         .any(|observation| observation.reachability.is_unreachable());
@@ -449,15 +453,17 @@ pub fn is_slower_than_most(broker: BrokerId, snapshot: &Snapshot, policy: &Polic
     })
 }
 
-/// Returns whether a broker keeps replicating late. That holds its failback, but does not count in
-/// a failover: the failed leader may be the reason, and the scores have each partition's own lag.
+/// Returns whether a broker keeps replicating late, while most brokers do not. That delays its
+/// failback. A failover ignores it: the failed leader may be the cause, and the scores already
+/// include the lag in each partition.
 pub fn fetches_later_than_most(broker: BrokerId, snapshot: &Snapshot) -> bool {
     is_one_of_few(broker, snapshot, |broker| {
         snapshot.late_followers.contains(&broker)
     })
 }
 
-/// If most brokers are slow, none counts, because the others could not take their load.
+/// Returns whether `broker` is slow, and at most half of all brokers are. If most brokers are slow,
+/// none is treated as slow, because the remaining ones could not take their load.
 fn is_one_of_few(
     broker: BrokerId,
     snapshot: &Snapshot,
@@ -506,7 +512,8 @@ pub fn authentication_failure(
         }
     });
 
-    // In these cases, the node has not asked the broker.
+    // These two failures are local to the node, which has not asked the broker. So they are no
+    // refusals.
     let refusals = failures.filter(|failure| {
         !matches!(
             failure,

@@ -26,14 +26,16 @@ use tanist_platform::clock;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Small requests do not keep a broker's threads from its clients for long.
+/// The requests are kept small, so that they do not occupy a broker's request threads for long.
 const GROUPS_PER_REQUEST: usize = 100;
 const PARTITIONS_PER_REQUEST: usize = 2000;
 
-/// Brokers log each request that they deny, so Tanist asks about such groups less often.
+/// How long Tanist skips a group after Kafka has denied a request about it. Brokers log each
+/// request that they deny.
 const DENIED_RETRY_AFTER: Duration = Duration::from_mins(2);
 
-/// Clients choose the names, and alerts contain them. Groups with longer names are ignored.
+/// Groups with longer names are ignored. Clients can choose any name, and the names appear in
+/// alerts.
 const NAME_BYTES_MAX: usize = 1000;
 
 /// Reads the consumer groups from all brokers, and keeps its connections between readings.
@@ -49,7 +51,7 @@ pub struct GroupReader {
 /// The connection to one broker, and what the present reading has cost it.
 struct Link {
     client: Arc<Client<TcpNetwork>>,
-    /// `None` for the rest of a reading after it has failed.
+    /// `None` if the connection has failed. It is opened again only for the next reading.
     connection: Option<Connection>,
     requests: u32,
     busy: Duration,
@@ -71,7 +73,8 @@ struct GroupsOfBroker {
 impl GroupReader {
     /// Does not connect yet. The connections will be read-only, whatever access mode `options` has.
     pub fn new(client: Arc<Client<TcpNetwork>>, options: &Options) -> Self {
-        // With a client ID of its own, a quota for that ID does not slow down the pings.
+        // Use a separate client ID, so that a quota that these requests use up does not slow down
+        // the pings.
         let client_id = Arc::from("tanist-groups");
         let options = Options {
             access_mode: AccessMode::ReadOnly,
@@ -87,8 +90,8 @@ impl GroupReader {
         }
     }
 
-    /// Reads the groups, and then the logs of their partitions and of `more`. What fails is missing
-    /// in the result.
+    /// Reads all groups, and then the offsets of their partitions and of the partitions in `more`.
+    /// If a request fails, its data is missing in the result.
     pub async fn read(
         &mut self,
         metadata: &ClusterMetadata,
@@ -206,7 +209,8 @@ impl GroupReader {
                     .filter(|open| *open.peer() == address && open.closed_already().is_none())
                 {
                     Some(open) => Some(open),
-                    // The probes report why a broker cannot be reached.
+                    // Ignore the error, because the probes already report why a broker cannot be
+                    // reached.
                     None => Connection::open(&address, options).await.ok(),
                 };
                 (
@@ -334,7 +338,7 @@ impl Link {
                         found.denied.push(name.clone());
                         continue;
                     }
-                    // It has just been deleted, or has moved to another coordinator.
+                    // The group has just been deleted, or has moved to another coordinator.
                     Some(Err(_)) | None => continue,
                 };
 

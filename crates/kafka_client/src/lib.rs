@@ -29,7 +29,7 @@ use tanist_model::basics::ids::{ClusterId, Listener, Term};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 
-/// Limits the queue of observations. A large cluster fills it in some seconds.
+/// The most observations that wait in the queue. A large cluster fills it in some seconds.
 const OBSERVATIONS_MAX: usize = 1_024;
 
 /// Which cluster a [`KafkaProbe`] observes, how it connects, and how often it asks.

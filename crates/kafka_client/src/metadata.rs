@@ -6,8 +6,9 @@ use super::wire::{ClusterView, PartitionView, TopicView};
 use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration, Topic};
 
-/// The responses do not say which partitions are being reassigned. Without `cluster`, the metadata
-/// has no brokers.
+/// Converts a broker's responses about the cluster and its topics. No partition is marked as being
+/// reassigned, because the responses do not show that. Without `cluster`, the result has no
+/// brokers.
 pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> ClusterMetadata {
     let mut metadata = ClusterMetadata::default();
     let mut partitions =
@@ -33,7 +34,7 @@ pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) ->
             ));
         }
     }
-    // A map that is built at once has full nodes, and needs half the memory.
+    // Build the map in one go. A `BTreeMap` then has full nodes, and needs half the memory.
     metadata.partitions = partitions.into_iter().collect();
 
     if let Some(cluster) = cluster {
@@ -81,8 +82,8 @@ mod tests {
     use crate::wire::{Endpoint, RegisteredBroker};
     use uuid::Uuid;
 
-    /// Returns the state of each broker if a broker lists these brokers as registered, and a
-    /// partition has the replicas 1, 2 and 3.
+    /// Returns the state of each broker, given a response that lists `nodes` as registered, and a
+    /// partition with the replicas 1, 2 and 3.
     fn states(nodes: &[(i32, bool)], includes_fenced: bool) -> Vec<(i32, BrokerState)> {
         let endpoint = Endpoint::new("h", 1);
         let node = |&(id, fenced): &(i32, bool)| RegisteredBroker {

@@ -38,8 +38,8 @@ use tanist_platform::clock;
 /// Number of partitions in one request, which then has about 400 kB.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// The response lists every recent producer of each partition, and a response that is too long
-/// closes the connection.
+/// The most partitions in one `DescribeProducers` request. The response lists every recent producer
+/// of each partition, and a response that is too long closes the connection.
 const PARTITIONS_PER_PRODUCERS_REQUEST: usize = 100;
 
 const TOPICS_PER_REQUEST: usize = 500;
@@ -63,10 +63,11 @@ const MONITORED_SETTINGS: [&str; 11] = [
 /// The addresses and names that earlier replies have shown.
 #[derive(Debug)]
 pub(super) struct Directory {
-    /// If the settings name none, the first reply sets it.
+    /// The ID of the cluster. If the settings name none, it is taken from the first reply.
     cluster: Option<ClusterId>,
     pub(super) brokers: BTreeMap<BrokerId, Endpoint>,
-    /// Shared, so that a long request does not hold the lock.
+    /// The names of the topics. They are in an `Arc`, so that a long request can use them without
+    /// holding the lock.
     topics: Arc<TopicNames>,
     /// The topics in the newest list of all topics.
     listed: BTreeSet<TopicId>,
@@ -109,8 +110,9 @@ impl Directory {
         hidden.is_some_and(|hidden| hidden.contains(topic))
     }
 
-    /// Notes a list of all topics. The names of deleted topics stay until they are the majority,
-    /// because a single broker may not know the newest topics yet.
+    /// Stores which topics exist. A topic that is missing in the list keeps its name at first,
+    /// because a single broker may not know the newest topics yet. Such names are forgotten when
+    /// they are the majority.
     fn note_all_topics(&mut self, existing: &ClusterMetadata) {
         self.listed = existing.topics.keys().copied().collect();
         if existing.topics.len().saturating_mul(2) < self.topics.by_id.len() {
@@ -168,7 +170,8 @@ impl TopicNames {
         Ok(orders)
     }
 
-    /// Leaves out the topics whose IDs are not known yet.
+    /// Converts the reassignments that Kafka has listed. Leaves out the topics whose IDs are not
+    /// known yet.
     fn ongoing_reassignments(&self, listed: Vec<Reassigning>) -> Reply {
         let known = listed.into_iter().filter_map(|listed| {
             let ongoing = OngoingReassignment {
@@ -181,7 +184,8 @@ impl TopicNames {
         Reply::Reassignments(known.collect())
     }
 
-    /// Returns an error if Kafka refused everything.
+    /// Converts the results of a change of settings. Returns an error if Kafka has refused the
+    /// change for every topic and broker.
     fn setting_results(&self, altered: Vec<Altered>) -> Result<Reply, CallError> {
         if let Some((code, message)) = altered
             .first()
@@ -204,7 +208,8 @@ impl TopicNames {
         ))
     }
 
-    /// If a partition has several results, an error wins.
+    /// Converts the results of a request about partitions. If a partition has several results and
+    /// one of them is an error, keeps the error.
     fn partition_results(&self, outcomes: Vec<PartitionOutcome>) -> Reply {
         let mut results = BTreeMap::new();
         for outcome in outcomes {
@@ -355,8 +360,8 @@ impl Exchange {
             .list_offsets(hosted, ReplicaSide::OwnLog, names)
             .await?;
 
-        // A leader's log end offsets alone would look as if its followers had replicated
-        // everything.
+        // Fail the whole reading if the high watermarks cannot be read. With only its log end
+        // offsets, a leader would look as if its followers had replicated everything.
         let responses = self
             .list_offsets(led, ReplicaSide::HighWatermark, names)
             .await?;
@@ -383,8 +388,8 @@ impl Exchange {
         let broker = self.broker();
         let response = self.open.log_dirs(self.within).await?;
 
-        // Kafka logs each denial, so a topic is asked for only once. It stays hidden until it
-        // appears in the list of all topics.
+        // Ask about each hidden topic only once, because Kafka logs each denial. The topic counts
+        // as hidden until it appears in the list of all topics.
         let (mut hidden, unexplained): (NamedPartitions, NamedPartitions) = {
             let partitions = LogDir::partitions_in(&response.body);
             let directory = lock(&self.directory);
@@ -461,8 +466,8 @@ impl Exchange {
     fn broker(&self) -> BrokerId {
         match self.peer {
             Peer::Broker(id) => id,
-            // Kafka's value for an unknown broker. Such a connection is only used to find the
-            // brokers.
+            // A bootstrap connection is only used to find the brokers, so its broker is not known.
+            // -1 is Kafka's value for an unknown broker.
             Peer::Bootstrap(_) => BrokerId(-1),
         }
     }
@@ -514,7 +519,7 @@ impl Exchange {
             TopicFilter::All
         };
 
-        // `Metadata` lists only unfenced brokers.
+        // Read the brokers with `DescribeCluster`, because `Metadata` lists only unfenced brokers.
         let cluster = async {
             if topics.is_empty() {
                 self.describe_cluster().await.map(Some)
@@ -706,7 +711,8 @@ fn quorum_reading(response: &Response<Quorum>) -> Option<QuorumReading> {
     let replicas = || quorum.voters.iter().chain(&quorum.observers);
     let end = |replica: &QuorumReplica| replica.log_end_offset.and_then(offset);
 
-    // The active controller counts as having fetched at the time of its response.
+    // Use the newest fetch time as the present time on the active controller's clock. That
+    // controller reports its own last fetch as the time of its response.
     let now_ms = quorum
         .voters
         .iter()
@@ -736,8 +742,9 @@ fn quorum_reading(response: &Response<Quorum>) -> Option<QuorumReading> {
     })
 }
 
-/// Returns the entry of each node that has fetched last. After a node has returned with an empty
-/// disk, Kafka also lists its old directory for five minutes, in any order.
+/// Keeps one entry for each node of the quorum: the one with the latest fetch. A node that has
+/// returned with an empty disk has two, because Kafka also lists its old directory for five
+/// minutes, in any order.
 fn newest_entries<'a>(
     entries: impl Iterator<Item = &'a QuorumReplica>,
 ) -> impl Iterator<Item = &'a QuorumReplica> {
@@ -828,7 +835,8 @@ fn refused(code: ResponseError, message: Option<String>) -> CallError {
     CallError::sent(Cause::Kafka(code), message)
 }
 
-/// Leaves out the partitions with an error.
+/// Returns the offset of each partition in a `ListOffsets` response. Leaves out the partitions with
+/// an error.
 fn known_offsets(
     responses: Vec<EndOffset>,
     names: &TopicNames,

@@ -29,7 +29,8 @@ use tanist_platform::critical_task::exit_on_panic;
 #[derive(Debug)]
 pub struct TcpNetwork {
     bootstrap: Vec<Endpoint>,
-    /// The access mode changes with `act.mode`.
+    /// The options for new connections. They are in a mutex, because their access mode changes with
+    /// `act.mode`.
     connect: Mutex<Options>,
     directory: Arc<Mutex<Directory>>,
     role: watch::Receiver<NodeRole>,
@@ -186,16 +187,16 @@ impl Network for TcpNetwork {
             reply
         });
 
-        // The first poll puts the request into the queue of the connection. New tasks would do that
-        // in any order.
+        // Poll once here, which puts the request into the connection's queue in the order of the
+        // calls. If spawned tasks did that, the requests could be queued in any order.
         if let Poll::Ready(reply) =
             poll_fn(|context| Poll::Ready(exchange.as_mut().poll(context))).await
         {
             return reply;
         }
 
-        // The task closes a connection that hangs, even if the caller does not need this reply any
-        // more.
+        // Finish the request in a task of its own. That task closes a connection that hangs, even
+        // if the caller has stopped waiting for the reply.
         tokio::spawn(exit_on_panic(exchange.in_current_span()))
             .await
             .unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
@@ -231,9 +232,9 @@ impl Network for TcpNetwork {
         on_other_thread(work).await
     }
 
-    /// Waits while the queue is full.
+    /// Queues an observation for the node. Waits while the queue is full.
     async fn report(&self, fact: Fact) {
-        // The receiver is only closed while the probe is being dropped.
+        // Ignore the error: the receiver is closed only while the probe is being dropped.
         let _ = self
             .observations
             .send(Observation {
@@ -248,7 +249,8 @@ impl Network for TcpNetwork {
     }
 }
 
-/// Runs `work` outside of the threads that keep time. If it panics, so does the caller.
+/// Runs `work` on a blocking thread, so that it does not delay the timers of the runtime. If `work`
+/// panics, so does the caller.
 pub(super) async fn on_other_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
@@ -300,7 +302,8 @@ impl From<WireError> for CallError {
                 why: Obstacle::DnsFailed,
                 ..
             } => Cause::Other(ProbeError::Local),
-            // `HostUnreachable` means that the broker's own host does not respond.
+            // Other network errors point to a problem of this node. `HostUnreachable` is the
+            // exception: it means that the broker's host does not respond.
             WireError::Unreachable {
                 why: Obstacle::Network(kind),
                 ..

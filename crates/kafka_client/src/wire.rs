@@ -4,10 +4,10 @@
 //! or cache. The caller chooses the node, sets a time limit for each request, and learns from
 //! [`WireError`] what to do next.
 //!
-//! Requests are encoded by the crate `kafka-protocol`, but responses are decoded here. The crate
-//! allocates memory for any array length in a response, so an invalid length can abort the process.
-//! [`reader`] refuses arrays that are longer than the received bytes. A test compares these
-//! decoders with the crate's encoders.
+//! Requests are encoded by the crate `kafka-protocol`, but responses are decoded here. That crate
+//! allocates memory for whatever array length a response claims, so an invalid length can abort the
+//! process. [`reader`] refuses arrays that are longer than the received bytes. A test compares
+//! Tanist's decoders with that crate's encoders.
 
 mod acls;
 mod admin;

@@ -19,8 +19,8 @@ use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingChange, Setti
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
-/// Kafka's controllers refuse requests that lead to more than 10,000 metadata records. Each setting
-/// is one.
+/// The most topics whose settings one request changes. Each setting becomes a metadata record, and
+/// Kafka's controllers refuse requests that lead to more than 10,000 of them.
 const OWNERS_PER_REQUEST_MAX: usize = 1_000;
 
 impl<N: Network> StepSender<N> {
@@ -35,8 +35,8 @@ impl<N: Network> StepSender<N> {
             ChangeStep::CancelReassignments { partitions } => {
                 self.cancel_reassignments(partitions, lease).await
             }
-            // The controller sends leader moves as `Action::ReorderAndElect`, and changes its
-            // settings itself.
+            // These steps never arrive here. Tanist's controller sends leader moves as
+            // `Action::ReorderAndElect`, and changes Tanist's own settings itself.
             ChangeStep::MoveLeaders { .. } | ChangeStep::ChangeTanist { .. } => {
                 Err(ApplyError::Stale(StepRefusal::Stale))
             }
@@ -131,7 +131,8 @@ impl<N: Network> StepSender<N> {
     ) -> Result<StepStatus, ApplyError> {
         let topics = wanted.iter().map(|id| id.topic).collect();
         let mut preference = PeerPreference::default();
-        // The client needs the names of the topics.
+        // Read the partitions only so that the client learns the names of their topics, which the
+        // request needs.
         self.reread_partitions(&topics, &mut preference, lease)
             .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
@@ -191,7 +192,7 @@ impl<N: Network> StepSender<N> {
         }
 
         let mut requests = Vec::new();
-        // A broker accepts only its own settings.
+        // Send the settings of each broker to that broker, because it accepts only its own.
         for (owner, values) in
             settings.extract_if(.., |owner, _| matches!(owner, SettingOwner::Broker(_)))
         {
@@ -339,8 +340,9 @@ fn new_partitions(topic: TopicId, existing: usize, count: usize) -> Vec<Partitio
         .collect()
 }
 
-/// Combines the responses to requests that change settings. If only some of them took effect, the
-/// result is unknown as long as one has no response.
+/// Combines the responses to several requests that change settings. The result is `NoResponse`,
+/// which means unknown, if a request got no response, or if one could not be carried out after
+/// another had taken effect.
 fn combine_results(
     results: Vec<Result<Reply, ApplyError>>,
     mut refused: BTreeSet<StepRefusal>,
@@ -391,7 +393,8 @@ fn combine_results(
     }
 }
 
-/// Replaces the error for a missing permission, because failovers do not need this permission.
+/// Turns `Denied` into `ChangeDenied`. The missing permission is one that only changes need, so its
+/// lack must not look as if Kafka refused failovers too.
 fn change_error(error: ApplyError) -> ApplyError {
     match error {
         ApplyError::Refused(reason, message) => {
@@ -428,7 +431,8 @@ mod tests {
         numbers.iter().copied().map(BrokerId).collect()
     }
 
-    /// Returns what becomes of a change from 1,2 to 1,3.
+    /// Returns the state of a reassignment from the replicas 1,2 to 1,3, if the partition now has
+    /// `current`.
     fn state(current: &[i32], ongoing: Option<([i32; 3], i32)>) -> ReplicaState {
         let change = ReplicaChange {
             partition: PARTITION,

@@ -31,7 +31,8 @@ pub struct Client<N: Network> {
     pub(super) listener: Listener,
     pub(super) known: KnownCluster,
     schedule: Mutex<ReadSchedule>,
-    /// Held while a reading is merged into the known metadata, so that it overwrites no other one.
+    /// Held while a reading is merged into the known metadata, so that two concurrent readings do
+    /// not overwrite each other.
     pub(super) merging: futures::lock::Mutex<()>,
     connections: Mutex<Connections<N::Connection>>,
 }
@@ -123,9 +124,9 @@ impl<N: Network> Client<N> {
         Ok(connection)
     }
 
-    /// Connects if necessary and sends a request that changes nothing. The time limit applies to
-    /// each of the two, so that a slow network does not prevent every attempt after a lost
-    /// connection.
+    /// Connects if necessary, and sends a request that changes nothing. Connecting and the request
+    /// each get the whole time limit. With a shared limit, every attempt to reconnect could time
+    /// out on a slow network.
     pub(super) async fn ask(
         &self,
         broker: BrokerId,

@@ -23,7 +23,7 @@ use tanist_model::kafka::metadata::{ClusterMetadata, OngoingReassignment, has_sa
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::kafka::timeouts::METADATA_DELAY_MAX;
 
-/// After this time without a reading of the metadata log, the list of its followers is too old.
+/// The list of the brokers that keep up with the metadata log is not used if it is older than this.
 const LOG_FOLLOWERS_AGE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -33,27 +33,28 @@ pub(super) struct KnownCluster(Mutex<Known>);
 struct Known {
     brokers: BTreeMap<BrokerId, KnownBroker>,
     metadata: Option<Arc<ClusterMetadata>>,
-    /// The partitions of each broker in that metadata, from the first time that they are needed.
+    /// The partitions that each broker hosts according to `metadata`. Computed when first needed.
     hosted: Arc<OnceLock<BTreeMap<BrokerId, Vec<PartitionId>>>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
     /// `follower.replication.throttled.replicas` of the topics that name any.
     throttled_followers: BTreeMap<TopicId, String>,
-    /// The topics without `min.insync.replicas` whose settings this node has asked for.
+    /// The topics whose `min.insync.replicas` is not known yet, and whose settings this node has
+    /// already asked for.
     asked_topics: BTreeSet<TopicId>,
     reassigning: Arc<BTreeSet<PartitionId>>,
-    /// The reassignments whose end late metadata may not show yet, and when Kafka last listed or
-    /// accepted them.
+    /// Recent reassignments, each with the time at which Kafka last listed or accepted it. They are
+    /// kept after their end, because a broker's metadata may show the end only later.
     recent_reassignments: BTreeMap<PartitionId, (OngoingReassignment, Timestamp)>,
     takeover: TakeoverPause,
     log_followers: Option<LogFollowers>,
 }
 
-/// Who follows the metadata log, according to the newest reading.
+/// The brokers that keep up with the metadata log, according to the newest reading of the quorum.
 #[derive(Debug)]
 struct LogFollowers {
     read_at: Timestamp,
     high_watermark: Offset,
-    /// They have all records that were committed at the reading before.
+    /// The brokers that have all metadata records that were committed at the previous reading.
     brokers: BTreeSet<BrokerId>,
 }
 
@@ -61,9 +62,10 @@ struct LogFollowers {
 struct KnownBroker {
     /// Whether it has responded to the last ping. Other requests prefer such brokers.
     responds: bool,
-    /// Of its last response to a ping, with the throttle time.
+    /// The round trip of the last ping to which the broker has responded, including the throttle
+    /// time.
     round_trip: Duration,
-    /// `None` until it has responded for the first time.
+    /// The broker's Kafka release. `None` until the broker has responded for the first time.
     release: Option<KafkaRelease>,
     /// `follower.replication.throttled.rate` in bytes per second. `None` if it has no limit, or has
     /// not been read.
@@ -87,7 +89,8 @@ impl KnownBroker {
         }
     }
 
-    /// Returns what stops one more task when this broker is dropped.
+    /// Registers a task that watches this broker. The returned registration aborts the task when
+    /// this broker is dropped.
     fn register_task(&mut self) -> AbortRegistration {
         let (handle, registration) = AbortHandle::new_pair();
         self.tasks.push(handle);
@@ -121,8 +124,8 @@ impl KnownCluster {
         self.known().brokers.keys().copied().collect()
     }
 
-    /// Returns the brokers that no task watches yet, each with what stops `COUNT` tasks when it
-    /// leaves the cluster.
+    /// Returns the brokers that no task watches yet, each with `COUNT` abort registrations for its
+    /// tasks. These abort the tasks when the broker leaves the cluster.
     pub(super) fn take_unwatched<const COUNT: usize>(
         &self,
     ) -> Vec<(BrokerId, [AbortRegistration; COUNT])> {
@@ -134,7 +137,7 @@ impl KnownCluster {
             .collect()
     }
 
-    /// Returns what asks for a ping of this broker at once.
+    /// Returns the `Wakeup` that makes this broker's ping task send a ping at once.
     pub(super) fn ping_wanted(&self, broker: BrokerId) -> Option<Arc<Wakeup>> {
         self.known()
             .brokers
@@ -200,7 +203,8 @@ impl KnownCluster {
         self.known().takeover.remaining(now)
     }
 
-    /// Counts a request that is sent at once.
+    /// Counts an urgent request against the broker's rate limit. Such a request is sent without
+    /// waiting.
     pub(super) fn count_request(&self, broker: BrokerId, now: Timestamp) {
         if let Some(known) = self.known().brokers.get_mut(&broker) {
             known.rate_limiter.take_urgent(now);
@@ -258,17 +262,18 @@ impl KnownCluster {
         let known = self.known();
         let metadata = known.metadata.clone().unwrap_or_default();
         let hosted = Arc::clone(&known.hosted);
-        // The pings need this lock, and must not wait for a pass over all partitions.
+        // Release the lock before the pass over all partitions. The pings need it too, and must not
+        // wait.
         drop(known);
 
         let by_broker = hosted.get_or_init(|| metadata.partitions_by_broker(&BTreeSet::new()));
         by_broker.get(&broker).cloned().unwrap_or_default()
     }
 
-    /// Stores the metadata, and forgets the brokers that have left the cluster. Returns these.
+    /// Stores the metadata. Forgets the brokers that have left the cluster, and returns their IDs.
     ///
-    /// They are neither registered nor in any replica list, and they do not respond. If one of them
-    /// comes back, the metadata contains its address again.
+    /// A broker has left if it is not registered, is in no replica list, and does not respond. If
+    /// it comes back, the metadata contains its address again.
     pub(super) fn learn_metadata(&self, metadata: &Arc<ClusterMetadata>) -> Vec<BrokerId> {
         let mut known = self.known();
         let before = known.metadata.replace(Arc::clone(metadata));
@@ -304,7 +309,8 @@ impl KnownCluster {
         });
     }
 
-    /// Returns whether others are known to follow the metadata log, and this broker does not.
+    /// Returns whether this broker lags in the metadata log, while a recent reading shows that
+    /// other brokers keep up.
     pub(super) fn lags(&self, broker: BrokerId, now: Timestamp) -> bool {
         let known = self.known();
         known.log_followers.as_ref().is_some_and(|followers| {
@@ -319,7 +325,8 @@ impl KnownCluster {
         Arc::clone(&self.known().min_isr)
     }
 
-    /// Returns the topics without `min.insync.replicas` that no earlier call has returned.
+    /// Returns the topics whose `min.insync.replicas` is not known, except those that an earlier
+    /// call has returned.
     pub(super) fn take_new_topics(&self, metadata: &ClusterMetadata) -> BTreeSet<TopicId> {
         let lacking: BTreeSet<TopicId> = metadata
             .topics
@@ -429,8 +436,9 @@ impl KnownCluster {
 
     /// Notes a reassignment of this node that Kafka has accepted.
     ///
-    /// If it only removes replicas, it ends at once, and Kafka never lists it. A failover that is
-    /// planned with late metadata would name the removed replicas, and so add them again.
+    /// Only a reassignment that just removes replicas is remembered here: it ends at once, so Kafka
+    /// never lists it. A failover that is planned with outdated metadata would name the removed
+    /// replicas, and so add them again.
     pub(super) fn learn_accepted(&self, change: &ReplicaChange, now: Timestamp) {
         let mut known = self.known();
         known.recent_reassignments.remove(&change.partition);
@@ -448,11 +456,13 @@ impl KnownCluster {
         }
     }
 
-    /// Returns the partitions that are being reassigned, as far as this metadata knows.
+    /// Returns the partitions that are being reassigned, and those whose reassignment has ended but
+    /// which `metadata` still shows as they were during it.
     ///
-    /// The controller lists reassignments, and a broker's metadata can be older. It then still
-    /// shows old and new replicas together, or a new replica whose reassignment was cancelled. A
-    /// failover would take these for the regular ones, and keep them.
+    /// The list of reassignments comes from the active controller, and a broker's metadata can be
+    /// older. That metadata still shows old and new replicas together, or a new replica whose
+    /// reassignment was cancelled. A failover would mistake these for the regular replicas, and
+    /// keep them.
     pub(super) fn reassigning_in(
         &self,
         metadata: &ClusterMetadata,
@@ -494,7 +504,7 @@ impl Wakeup {
         self.waker.wake();
     }
 
-    /// Does not wake the task for earlier calls of [`Self::notify`].
+    /// Discards earlier calls of [`Self::notify`], so that they do not wake the task.
     pub(super) fn forget(&self) {
         self.is_wanted.store(false, Ordering::Release);
     }

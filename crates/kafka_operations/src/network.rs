@@ -1,5 +1,4 @@
-//! What the code in this module needs from its surroundings: connections to brokers, the time, and
-//! tasks.
+//! The trait `Network`, through which this crate gets connections to brokers, the time, and tasks.
 
 use std::future::Future;
 use std::time::Duration;
@@ -84,20 +83,23 @@ pub enum Peer {
 pub enum Purpose {
     Pings,
     ClusterMetadata,
-    /// The metadata of some topics, which must not wait behind that of a large cluster.
+    /// For the metadata of a few topics. These requests must not wait behind a reading of a whole
+    /// large cluster.
     NamedTopics,
     MetadataLag,
     Offsets,
     /// Reassignments and the settings of topics.
     Background,
-    /// Log directories, which wait while a disk hangs. It is mostly idle, so it also carries the
-    /// settings of the broker, and those that a step reads beside its metadata.
+    /// For `DescribeLogDirs`, which blocks while a disk hangs. This connection is mostly idle, so
+    /// it also carries the reads of the broker's settings, and of the settings that a step reads at
+    /// the same time as its metadata.
     LogDirs,
     /// Only to see whether the broker accepts another connection.
     NewConnection,
     /// The last check that a broker is dead, before it is unregistered.
     SignOfLife,
-    /// The metadata that a step reads from a slow broker, beside its other requests.
+    /// For the metadata that a step reads from a slow broker, at the same time as its other
+    /// requests.
     StepMetadata,
     /// The steps of plans. All other connections refuse every request that changes Kafka.
     Steps,
@@ -118,8 +120,8 @@ pub struct Pong {
 #[error("{message}")]
 pub struct CallError {
     pub cause: Cause,
-    /// If so, a change may have taken effect: read the state back, and do not send the request
-    /// again.
+    /// Whether the request may have reached the broker. If so, a change may have taken effect: read
+    /// the state back, and do not send the request again.
     pub may_have_arrived: bool,
     pub message: String,
 }

@@ -1,15 +1,16 @@
 //! Selects the broker that gets the next request. Brokers that did not respond come last.
 //!
-//! A connection proves nothing, because a stopped process still accepts connections.
+//! Only responses count, and not accepted connections, because a frozen process still accepts
+//! connections.
 
 use super::timing::BROKERS_PER_QUERY;
 
 /// Remembers which brokers respond.
 #[derive(Debug, Clone)]
 pub(super) struct PeerSelector<T> {
-    /// The one that carried out the last change.
+    /// The broker that carried out the last change.
     last_served: Option<T>,
-    /// Those that have not responded to their last request, or accepted no connection.
+    /// The brokers that have not responded to their last request, or have accepted no connection.
     unresponsive: Vec<T>,
 }
 
@@ -23,8 +24,9 @@ impl<T> Default for PeerSelector<T> {
 }
 
 impl<T: Clone + PartialEq> PeerSelector<T> {
-    /// Sorts the peers: first those that respond to requests, then those in `responding`, which
-    /// have just responded to a probe, then the one that carried out the last change.
+    /// Sorts the peers, the best first. Those whose last request got no response come last. Among
+    /// the rest, those in `responding` come first, because they have just responded to a probe. In
+    /// a tie, the peer that carried out the last change wins.
     pub(super) fn by_preference(&self, mut peers: Vec<T>, responding: &[T]) -> Vec<T> {
         peers.sort_by_key(|peer| {
             (

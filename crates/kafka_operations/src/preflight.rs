@@ -1,5 +1,5 @@
-//! The last check before a step is sent: which brokers to ask, which partitions can still be
-//! changed, and what was done.
+//! The last check before a step is sent. It finds which brokers to avoid and which partitions can
+//! still be changed, and sums up the result of the step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,10 +33,10 @@ pub struct PreflightResult {
 impl ReadyPartition {
     /// Returns the changes that take a failed broker out of the ISR. Kafka applies them together.
     ///
-    /// The first one removes the broker from the replicas, which also elects the new leader. The
-    /// others add it again, in two different orders. Kafka ignores the order that it has already,
-    /// so one of them always takes effect, even if Tanist has read outdated metadata or repeats the
-    /// request.
+    /// The first change removes the broker from the replicas, which also elects the new leader. The
+    /// other two add it again, in two different orders. Kafka ignores a list that equals the
+    /// partition's present order. With two orders, one always takes effect, even if Tanist has read
+    /// outdated metadata or repeats the request.
     pub fn without(&self, failed: BrokerId) -> [Reassignment; 3] {
         let followers = self
             .replicas
@@ -57,9 +57,9 @@ impl ReadyPartition {
     }
 }
 
-/// Returns the other order of the replicas that the request contains. They have it afterwards if
-/// Kafka had the new order already. If there are at least three replicas, the failed one does not
-/// come first.
+/// Returns the second of the two replica orders with which a fast failover adds the failed broker
+/// again. The partition ends up with this order if Kafka already had the planned one, `replicas`.
+/// With at least three replicas, the failed broker does not come first.
 pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
     let by = if replicas.len() > 2 && replicas.get(1) == Some(&failed) {
         2
@@ -153,8 +153,9 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
     let is_as_planned = (is_ordered || partition.replicas == moved.old_replicas)
         && (partition.leader == moved.leader || already_leads || partition.leader.is_none());
 
-    // Kafka would drop the broker from the replicas if their order stayed the same. And if the
-    // request arrived late, it would drop each replica that is out of sync now.
+    // A removal from the ISR needs a new replica order, or Kafka would drop the broker from the
+    // replicas. It also needs all replicas in sync: if the request arrived late, Kafka would drop
+    // each replica that is out of sync now.
     let is_possible = match action {
         Action::RemoveFromIsr { .. } => partition.is_fully_in_sync() && !is_ordered,
         _ => true,
@@ -299,8 +300,8 @@ mod tests {
 
     #[test]
     fn metadata_older_than_the_plan_is_skipped() {
-        // During a failback, the state before the plan looks like the new state. A broker that was
-        // stopped may return it.
+        // During a failback, the state from before the failover looks like the planned state, apart
+        // from its older leader epoch. A broker that was frozen may still return that old state.
         assert_eq!(
             check(None, &cluster([2, 1, 3], &[1, 2, 3], 2, 4)),
             "changed"

@@ -18,19 +18,22 @@ use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 use super::State;
 
 impl State {
-    /// Returns which brokers new plans have to spare.
+    /// Returns the facts that limit the plan of a new change, such as which brokers are in
+    /// maintenance, demoted, recovering or dead.
     pub(crate) fn planned_work(
         &self,
         now: LogTime,
         metadata: Option<&ClusterMetadata>,
     ) -> PlannedWork {
-        // If the preferred leader has failed, only its failback may give it the partition again.
+        // Leave out the partitions whose preferred leader has failed. Only the failback of that
+        // broker may make it their leader again.
         let mut orders_before_demotion = self.orders_before_demotion.clone();
         orders_before_demotion.retain(|id, order| !self.awaits_failback(id, order));
 
         let mut demoted: BTreeSet<BrokerId> = self.demotions.keys().copied().collect();
 
-        // A new change runs after these, and must not give leaders back to their brokers.
+        // Count the brokers of queued demotions as demoted already. A new change runs after those
+        // demotions, and must not give the brokers their leadership back.
         for plan in self.queued_plans() {
             if let ChangeRequest::Demote { brokers, .. } = &plan.request {
                 demoted.extend(brokers);
@@ -69,10 +72,12 @@ impl State {
                 .is_some_and(|first| self.demotions.contains_key(first))
     }
 
-    /// Returns the partitions that these brokers would lose for good if their demotion ended now.
+    /// Returns the partitions whose preferred leader was one of `brokers` before its demotion, and
+    /// is still another broker. If the demotion ended now, nothing would give these partitions
+    /// back.
     ///
-    /// A promotion skips partitions in which the broker is not in sync. Its plan also lacks those
-    /// that a failback has moved since.
+    /// A promotion can leave such partitions behind. It skips those in which the broker is not in
+    /// sync, and its plan lacks those that a failback has moved since the plan was made.
     pub(crate) fn partitions_to_promote(
         &self,
         brokers: &BTreeSet<BrokerId>,
@@ -94,8 +99,8 @@ impl State {
         left
     }
 
-    /// Notes that a change begins or is done. A broker is demoted from the first step on, and
-    /// promoted after the last one.
+    /// Updates the demoted brokers when a change begins or is done. A broker counts as demoted from
+    /// the first step of its demotion until after the last step of its promotion.
     pub(super) fn update_demotions(&mut self, id: ChangeId, record: &AuditRecord) {
         let Some(change) = self.changes.get(&id) else {
             return;
@@ -124,7 +129,9 @@ impl State {
                     }
                 }
 
-                // The newer request wins, also if the broker was demoted before.
+                // This demotion takes precedence over earlier changes, even those that were planned
+                // while the broker was already demoted. So those changes must treat the broker as
+                // newly demoted.
                 for (_, older) in self.changes.range_mut(..id) {
                     older
                         .known_demotions
@@ -139,12 +146,14 @@ impl State {
         }
     }
 
-    /// Keeps a promotion from taking back what another change has requested.
+    /// Forgets the replica orders from before a demotion for the partitions that `plan` moves. A
+    /// later promotion would otherwise restore the old order, and undo this change.
     ///
-    /// An order stays if the change wants the same one, as when the broker was demoted during a long
-    /// drain. It also stays for a failback, which would otherwise leave the broker last for good.
+    /// A saved order stays if the change requests exactly that order, as when the broker was
+    /// demoted during a long drain. It also stays if the partition waits for a failback, which
+    /// would otherwise leave the demoted broker last in the list for good.
     fn forget_outdated_orders(&mut self, plan: &ChangePlan) {
-        // If a partition is in two steps, the later one counts.
+        // If two steps move the same partition, the map keeps the replicas of the later step.
         let requested: BTreeMap<PartitionId, &Vec<BrokerId>> = moved_partitions(plan)
             .map(|moved| (moved.partition, &moved.to))
             .collect();

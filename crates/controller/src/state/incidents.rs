@@ -1,7 +1,8 @@
-//! Incidents: the story that people are told about each outage.
+//! The incidents in the replicated state. An incident holds the facts that people are told about
+//! the outage of one broker.
 //!
 //! No decision reads an incident, and `tests/logic/layers.rs` checks that. A fact that a decision
-//! needs belongs in the broker's status, where the story can read it too.
+//! needs belongs in the broker's status. Answers and alerts can read it there too.
 
 use std::time::Duration;
 
@@ -22,14 +23,16 @@ use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
 use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 use tanist_model::failover::review::Review;
 
-/// Tanist finds brokers that fail at the same moment within this time, also if one is only silent.
+/// Incidents of the same kind share one alert if they open within this time. If brokers fail at the
+/// same moment, Tanist finds them all within it, even one that only stops responding.
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);
 
 /// What people are told about the newest failure of a broker. Its cause is in the broker's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Incident {
     pub broker: BrokerId,
-    /// The incident whose alert tells people about this one too, because both began together.
+    /// The incident whose alert reports this failure. It can be another incident, for example if
+    /// both failures began together.
     pub alert: IncidentId,
     /// When clients noticed the failure, as wall-clock time. This was before Tanist found it.
     pub began_wall_ms: u64,
@@ -38,16 +41,18 @@ pub struct Incident {
     pub has_failed_over: bool,
     /// What the failure has cost clients so far.
     pub cost: CostMeter,
-    /// The last plan that ran, and how it ended. While it runs, there is no status.
+    /// The last plan that has started for this incident, and how it ended. The status is `None`
+    /// while the plan runs.
     pub last_plan: Option<(PlanDigest, Option<OutcomeStatus>)>,
-    /// Whether that plan has failed. It has not if the cluster had only changed, so that Tanist
-    /// decides anew.
+    /// Whether `last_plan` has failed. A plan that stopped only because the cluster had changed
+    /// does not count as failed, because Tanist then decides again.
     pub has_plan_failed: bool,
     /// The last plan that `observe` mode would have run.
     pub would_act: Option<PlanDigest>,
     /// Why Tanist does not act, if that is the last decision.
     pub inaction: Option<Inaction>,
-    /// The review according to which its failover breaks a house rule.
+    /// The review in which the language model said that this incident's failover breaks a house
+    /// rule.
     pub broken_rule: Option<Box<Review>>,
 }
 
@@ -108,7 +113,8 @@ impl Incident {
         self.has_plan_failed = !is_done && !outcome.was_only_outdated();
 
         match &plan.origin {
-            // Kafka has given it partitions long after the failure began.
+            // The broker led nothing when its failure was classified, and Kafka gave it partitions
+            // much later. A plan that moves those does not count as the failover of this incident.
             Origin::Finding {
                 kind: FindingKind::ClientListenerUnreachable,
                 ..
@@ -161,7 +167,8 @@ impl State {
     /// as that of an open incident.
     fn began_together(&self, open: &Incident, finding: &Finding, found_at: LogTime) -> bool {
         let is_alike = match (self.cause_of(open), finding.kind) {
-            // If only one broker is unreachable, the first one responds again.
+            // Two failures belong together only if both brokers are unreachable now. If only the
+            // new one is, the broker of the open incident has recovered in the meantime.
             (old, new) if old.is_failure() && new.is_failure() => finding.unreachable_brokers > 1,
             // A disk that hangs first shows as lag in the metadata log.
             (
@@ -201,7 +208,8 @@ impl State {
         }
     }
 
-    /// Call it before the broker's outage ends.
+    /// Removes the broker's incident, and remembers its alert if that is still active. Call this
+    /// before the broker's outage ends, because the incident is found through the outage.
     pub(super) fn close_incident(&mut self, broker: BrokerId) {
         if let Some(alert) = self.incident_of(broker).map(|(_, open)| open.alert)
             && self.alerts.contains_key(&alert.to_string())

@@ -1,4 +1,4 @@
-//! The parts of the replicated state. `state` changes them.
+//! The types that the replicated state consists of. The module `state` changes their values.
 
 use std::collections::BTreeSet;
 
@@ -35,10 +35,10 @@ pub struct OperatorPause {
 pub struct PendingApproval {
     pub incident: IncidentId,
     pub plan: Plan,
-    /// The partitions in the snapshot of its decision.
+    /// The partitions that were in the snapshot from which the plan was made.
     #[serde(default)]
     pub known_partitions: PartitionSet,
-    /// When it stops waiting.
+    /// When the request for approval expires.
     pub expires_at: LogTime,
     /// How many different people have to approve it.
     pub approvals_required: u8,
@@ -76,18 +76,18 @@ pub struct Intent {
 /// A partition's replica order from before Tanist changed it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OriginalPartitionOrder {
-    /// The brokers whose failovers have changed it. It is kept until the last of their outages
-    /// ends.
+    /// The brokers whose failovers have changed this partition's replica order. The original order
+    /// is kept until the outages of all these brokers have ended.
     pub moved_for: BTreeSet<BrokerId>,
-    /// The replicas at that time.
+    /// The replica list before Tanist changed it.
     pub replicas: Vec<BrokerId>,
-    /// The leader at that time.
+    /// The partition's leader before Tanist changed the replica list.
     pub leader: Option<BrokerId>,
 }
 
 impl OriginalPartitionOrder {
-    /// If the preferred leader has failed itself, only its own failback gives it the partition
-    /// again.
+    /// Returns whether the failback of `broker` restores this order. If the preferred leader is
+    /// among the failed brokers, only its own failback does. Otherwise, that of any of them does.
     pub(super) fn is_restored_by(&self, broker: BrokerId) -> bool {
         match self.replicas.first() {
             Some(preferred) if self.moved_for.contains(preferred) => *preferred == broker,
@@ -99,7 +99,7 @@ impl OriginalPartitionOrder {
 /// Why a committed entry was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnappliedEntry {
-    /// It does not continue the current audit record.
+    /// The entry holds a chunk that does not continue the audit record that is being assembled.
     #[error("entry {0} does not continue the current audit record")]
     UnexpectedChunk(RaftIndex, #[source] ChunkError),
     /// Its bytes are not a canonical audit record.
@@ -117,9 +117,11 @@ pub enum UnappliedEntry {
 }
 
 impl PendingApproval {
-    /// Returns the reason for an approval in a later ruling, if people were not shown it.
+    /// Returns the blocking followers that a later `ruling` names, if the people who were asked for
+    /// this approval were not shown them.
     ///
-    /// Followers that cannot fetch matter only for an undo. They must not delay a failover.
+    /// Followers that may lack records are returned for every plan. Followers that only cannot
+    /// fetch are returned only for an undo, because they must not delay a failover.
     pub(crate) fn unseen_followers<'a>(
         &self,
         ruling: &'a GuardRuling,
@@ -127,7 +129,8 @@ impl PendingApproval {
         let followers = ruling.blocking_followers()?;
         let shown = self.blocking_followers.as_ref();
         let is_unseen = if followers.may_lack_records() {
-            // A person who was shown a number has accepted more than one who was not.
+            // An approval that was given with the number of lost records covers any later ruling
+            // about missing records. An approval without a number covers only the same cause.
             shown.is_none_or(|shown| shown.records.is_none() && shown.cause != followers.cause)
         } else {
             matches!(self.plan.origin, Origin::Undo { .. }) && shown != Some(followers)

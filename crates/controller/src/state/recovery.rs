@@ -10,7 +10,9 @@ use tanist_model::change::restart::{RestartEvent, RestartStatus, RestartStep, Re
 const REASON: &str = "Tanist was recovered: check roles, tokens and changes before you resume";
 
 impl State {
-    /// Stops everything that people may have taken back in audit records that are lost.
+    /// Pauses Tanist after a recovery of the trio, withdraws the plans that wait for approval, and
+    /// stops changes and a rolling restart. People may have cancelled them in audit records that
+    /// are lost.
     ///
     /// Open intents stay, but cannot run, because their term has ended (invariant 2). The next
     /// trio leader reads from Kafka what became of them, and records their outcomes.

@@ -49,8 +49,9 @@ impl State {
                 restart.status = RestartStatus::Running;
                 forget_choice(restart);
 
-                // The new call never learns how the commands of the old one end. Only the processes
-                // can show it.
+                // The call that resumes the restart never learns how the commands of the earlier
+                // call end. So treat them as ended: only the Kafka processes can show whether they
+                // worked.
                 for phase in restart.processes.values_mut() {
                     end_command(phase);
                 }
@@ -98,7 +99,7 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
                 set_phase(restart, process, RestartPhase::Waiting);
             }
 
-            // The first surprise explains most.
+            // If the restart has stopped already, keep the first reason. It explains the most.
             if restart.status == RestartStatus::Running {
                 restart.status = RestartStatus::Stopped(why.clone());
             }

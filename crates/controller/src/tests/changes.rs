@@ -55,10 +55,10 @@ impl World {
         self.report_metadata();
     }
 
-    /// Reads the log directories of all brokers while producers write this to their leaders, in
-    /// MB/s.
+    /// Reports readings of all log directories that show this traffic. `traffic` is what producers
+    /// write to the partitions that each of the three brokers leads, in MB/s.
     fn set_traffic(&mut self, traffic: [u64; 3]) {
-        // Logs only grow.
+        // Derive the first size from the clock, so that the logs do not shrink between two calls.
         let start = self.now().at.0 * 100;
         for seconds in [0, 2] {
             for (broker, traffic) in (1..).map(BrokerId).zip(traffic) {
@@ -300,7 +300,7 @@ const BALANCED: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n\
 
 const MEASURE_AFTER: Duration = Duration::from_secs(10);
 
-/// Returns a world in which p2 has moved from b2 to b1, as if that were balanced.
+/// Returns a world in which a change has moved p2 from b2 to b1, as if that balanced the cluster.
 fn balanced(mode: Mode) -> World {
     let mut policy = policy(mode);
     policy.change.measure_after = MEASURE_AFTER;

@@ -57,7 +57,8 @@ fn failback_closes_the_incident() {
     );
 }
 
-/// The broker has returned with a new address, and the others still use the old one.
+/// Returns a world in which a failback has failed. The broker has returned with a new address, and
+/// the other brokers still use the old one.
 fn failback_has_failed() -> World {
     let mut world = failed_over(quick_failback(Mode::Auto));
     world.growing = [2, 3].map(BrokerId).into();

@@ -402,7 +402,7 @@ fn pause_file_still_counts_if_its_node_stops_responding() {
             [(NodeId(3), file)].into()
         );
 
-        // Reports are kept for less time than this.
+        // n3 falls silent for longer than its reports are kept. Its pause file must still apply.
         world.silent.insert(NodeId(3));
         world.kill();
         world.peers_say(GONE);

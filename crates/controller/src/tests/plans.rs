@@ -112,7 +112,8 @@ fn response_to_an_ended_request_leaves_an_equal_one_open() {
     let mut world = failing_over();
     let request = request_held_by_b2(&world);
 
-    // The equal request of an earlier failover gets its response, and ends while this plan runs.
+    // An earlier failover has sent an equal request. That request gets its response and ends while
+    // the present plan runs.
     world.fact(Fact::LateResponse(request.clone()));
     let ended = Body::RequestEnded {
         request: request.clone(),
@@ -193,8 +194,9 @@ fn of_two(metadata_views: Vec<ClusterMetadata>) -> ReadBackResult {
     }
 }
 
-/// Runs a plan, and responds to its read-backs with `views` of the metadata before and after it.
-/// Returns the recorded outcomes with the last stage of their timelines.
+/// Runs a plan, and responds to its read-backs with the result of `views`, which gets the metadata
+/// from before and after the plan. Returns the status of each recorded outcome, with the last stage
+/// of its timeline.
 fn read_back_as(
     views: fn(&ClusterMetadata, &ClusterMetadata) -> ReadBackResult,
     span: Duration,
@@ -478,7 +480,8 @@ fn cool_downs_end_before_the_broker_leads_again() {
 fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
     let maintained = |broker: BrokerId| {
         let mut world = auto();
-        // Without its demotion, the broker keeps its leadership.
+        // Reject the demotion that the maintenance requests, so that the broker keeps its
+        // leadership.
         world.request_and_commit(1, pause());
         world.request_and_commit(2, begin_maintenance(broker, 60));
         let change = *world.controller.state().changes.keys().next().unwrap();

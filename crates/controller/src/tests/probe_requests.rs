@@ -13,7 +13,8 @@ use tanist_model::failover::observation::ProbeRequest;
 const SEEN_BY_OTHERS: &str = "n2 sees b1 refused 50ms sent 5s\nn3 sees b1 refused 50ms sent 5s\n\
     n2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 0\n";
 
-/// The same, but longer than detection waits for metadata.
+/// Like `SEEN_BY_OTHERS`, but the crash is older than the time for which detection waits for
+/// metadata.
 const SEEN_FOR_LONG: &str = "n2 sees b1 refused 1100ms sent 5s\nn3 sees b1 refused 1100ms sent 5s\n\
     n2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 0\n";
 

@@ -1,4 +1,5 @@
-//! The outcome of a plan whose trio leader was lost, according to the metadata.
+//! Tests how a new trio leader derives from Kafka's metadata the outcome of a plan that the old
+//! trio leader had begun.
 
 use expect_test::{Expect, expect};
 

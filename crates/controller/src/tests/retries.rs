@@ -1,4 +1,4 @@
-//! Which failures count as attempts, and how the next plan follows.
+//! Tests which failed plans count as attempts, and when the next plan follows.
 
 use std::time::Duration;
 

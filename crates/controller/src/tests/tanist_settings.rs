@@ -93,7 +93,8 @@ fn changed_settings_survive_a_restart_and_only_admins_change_them() {
     drop(new.controller.install_state(old.controller.state().clone()));
     assert_eq!(new.controller.mode(), Mode::Observe);
 
-    // Operators may request an undo.
+    // The role of operator is enough to request an undo. But this undo would change a setting of
+    // Tanist, so it needs an admin.
     let undo = ChangeCommand::propose(ChangeRequest::Undo { change: id });
     let refusal = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::OnlyForAdmins));
     assert_eq!(ask(&mut old, undo), refusal);

@@ -76,17 +76,18 @@ pub(super) struct World {
     pub(super) pinged: Vec<(NodeId, BrokerId)>,
     /// The metadata requests, with attempt number and excluded brokers.
     pub(super) metadata_requests: Vec<(usize, BTreeSet<BrokerId>)>,
-    /// The responses that followers have not sent yet, because they are in `late_ends`.
+    /// The responses with fresh log end offsets that followers have not sent yet. A follower holds
+    /// its response back while it is in `late_ends`.
     held_log_end_offsets: Vec<FreshLogEndOffsetsReading>,
-    /// The brokers that have yet to respond to a sample.
+    /// The brokers that were asked for a sample of their offsets, and have not responded yet.
     sampled: Vec<BrokerId>,
     /// Whether a step waits for the metadata lag.
     is_lag_wanted: bool,
-    /// The other extra probes.
+    /// The extra probes that the controller has requested, except pings and metadata requests.
     pub(super) probes: Vec<ProbeRequest>,
     /// The requests to the language model.
     pub(super) briefs: Vec<(IncidentId, PlanDigest, ReviewBrief)>,
-    /// The plans that were ordered and not made yet.
+    /// The planning jobs that the controller has requested, and that have not run yet.
     pub(super) planning_jobs: Vec<PlanningJob>,
     /// Whether plans are made only when the test asks for it. Otherwise, they are made at once.
     pub(super) holds_plans: bool,
@@ -99,10 +100,11 @@ pub(super) struct World {
     pub(super) stopped: Option<String>,
     /// The brokers that do not respond to this node.
     down: BTreeSet<BrokerId>,
-    /// When the log directories of each broker are read again. Each has one.
+    /// When the log directories of each broker are read again. Each broker has one directory.
     pub(super) log_dirs_due: BTreeMap<BrokerId, u64>,
     pub(super) late_ends: BTreeSet<BrokerId>,
-    /// The rare readings that Kafka refuses. The others get no response.
+    /// The kinds of infrequent readings that Kafka refuses. Infrequent readings of other kinds get
+    /// no response.
     pub(super) refused_readings: Vec<ProbeKind>,
     /// The brokers whose logs get new records.
     pub(super) growing: BTreeSet<BrokerId>,
@@ -110,7 +112,7 @@ pub(super) struct World {
     pub(super) responded: usize,
     /// The reports of the other nodes, in lines of a fixture.
     peers: &'static str,
-    /// When the other nodes began to report this.
+    /// When the other nodes began to send the reports in `peers`.
     peers_since: u64,
     /// The pause files of the other nodes.
     pub(super) files: BTreeMap<NodeId, PauseFile>,
@@ -138,7 +140,7 @@ impl World {
         Self::leading_of(PLAIN, policy, LlmReview::Off)
     }
 
-    /// The same for certain metadata.
+    /// Like `leading`, but for the cluster that the fixture `metadata` describes.
     pub(super) fn leading_of(metadata: &'static str, policy: Policy, review: LlmReview) -> Self {
         let mut world = Self::starting(metadata, policy, review);
         world.event(Event::Role(NodeRole::Leader(TERM)));
@@ -262,7 +264,8 @@ impl World {
         if let ProbeRequest::Sample(sample) = &probe {
             self.sampled.extend(sample.keys());
         }
-        // Before a step, this request follows the one for the log end offsets.
+        // Before a step, the controller asks for a sample of the log end offsets and then for the
+        // quorum. So this request means that a step waits for the metadata lag.
         if matches!(probe, ProbeRequest::Quorum { .. }) && !self.sampled.is_empty() {
             self.is_lag_wanted = true;
         }
@@ -284,7 +287,7 @@ impl World {
         partitions.map(|(id, known)| (*id, end(known))).collect()
     }
 
-    /// Makes the plans that were ordered.
+    /// Runs the planning jobs that the controller has requested, and passes it the results.
     pub(super) fn plan(&mut self) {
         for job in std::mem::take(&mut self.planning_jobs) {
             self.event(job.run().into());
@@ -621,7 +624,7 @@ impl World {
         self.report_metadata();
     }
 
-    /// The same, but without new metadata.
+    /// Like `revive_as`, but does not report new metadata to the controller.
     pub(super) fn respond_again(&mut self, peers: &'static str) {
         self.down.remove(&VICTIM);
         for partition in self
@@ -702,8 +705,8 @@ impl World {
         self.read_back_alone();
     }
 
-    /// Responds to the oldest read-back without a new probe. It begins when the brokers have had
-    /// some time.
+    /// Responds to the oldest read-back, without a new metadata probe. If there is none yet, lets
+    /// time pass: the controller gives the brokers some time before it reads back.
     pub(super) fn read_back_alone(&mut self) {
         while self.read_backs.is_empty() {
             self.tick_after(Duration::from_millis(50));

@@ -21,27 +21,32 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionWithTopic};
 use tanist_observe::partition_health::FreshFailures;
 
-/// The inputs of the judgement. Collecting them takes no pass over the partitions.
+/// The trio leader's view of the cluster at one moment, from which `blocked` later finds the
+/// partitions that accept no writes. Creating it takes no pass over the partitions.
 #[derive(Debug, Clone)]
 pub(super) struct Sighting {
     pub(super) at: Timestamp,
     metadata: Arc<ClusterMetadata>,
     failures: FreshFailures,
-    /// The brokers with a trouble, also if their clients still write.
+    /// The brokers that have a confirmed `BrokerTrouble`, even if their clients still write to
+    /// them.
     troubled: BTreeSet<BrokerId>,
-    /// Those of them whose failure can be of any age: they have never responded to most nodes, or
-    /// the nodes have just noticed it while they abstain, perhaps seconds late.
+    /// The brokers in `troubled` for which Tanist cannot tell when the failure began. Either they
+    /// have never responded to most nodes, or the nodes have just noticed the failure while they
+    /// abstain, perhaps seconds late.
     undated: BTreeSet<BrokerId>,
-    /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
-    /// has blocked only what earlier sightings show.
+    /// The last sign of life of each broker that has begun to fail since the previous sighting.
+    /// Older failures are left out, because earlier sightings show what they have blocked.
     failed_at: BTreeMap<BrokerId, Timestamp>,
-    /// Since when partitions wait for their followers, according to their offsets.
+    /// For each partition whose writes wait for followers, when that wait began according to the
+    /// offsets.
     waits_since: BTreeMap<PartitionId, Timestamp>,
     incidents: BTreeMap<BrokerId, (IncidentId, FindingKind)>,
-    /// Leaders with stuck writes for which a follower is to blame. Their incidents count these
-    /// writes, but name the follower.
+    /// Leaders whose writes are stuck because of a follower. The leader's incident counts the
+    /// blocked partitions, but the outage names the follower as the cause.
     healthy_leaders: BTreeSet<BrokerId>,
-    /// Followers can then be seconds late after an election, which no metadata shows.
+    /// Whether a topic is throttled or a reassignment runs. After an election, followers may then
+    /// need seconds to fetch again, and the metadata does not show that delay.
     may_be_throttled: bool,
 }
 
@@ -49,9 +54,9 @@ pub(super) struct Sighting {
 #[derive(Debug)]
 pub(super) struct Blocked {
     pub(super) since: Timestamp,
-    /// Without times.
+    /// The partition counts and the brokers of the outage. Its times are not filled in.
     pub(super) outage: WriteOutage,
-    /// Sorted.
+    /// The blocked partitions, sorted.
     pub(super) partitions: Vec<PartitionId>,
 }
 
@@ -68,8 +73,8 @@ impl Sighting {
             .map(|waiting| (waiting.id, waiting.since))
             .collect();
 
-        // The readings show a wait up to one interval late. In a canary partition, it has
-        // probably begun with the election.
+        // The offset readings show up to one interval late that writes wait for followers. In a
+        // canary partition, the wait has probably begun with the election, so date it back.
         for status in snapshot.constraints.brokers.values() {
             if let Some(canary) = status.unpassed_canary()
                 && let Some(since) = waits_since.get_mut(&canary.partition)
@@ -79,7 +84,8 @@ impl Sighting {
             }
         }
 
-        // Only incidents count. Old metadata makes each controlled shutdown look like a crash.
+        // Consider only the brokers that have an incident. Without that filter, old metadata would
+        // make each controlled shutdown look like a crash.
         let mut brokers = Vec::new();
         let mut troubled = BTreeSet::new();
         let mut failed_at = BTreeMap::new();
@@ -96,7 +102,8 @@ impl Sighting {
                 troubled.insert(broker.id);
             }
 
-            // If its partitions still gain records, only Tanist cannot reach it.
+            // If a broker seems cut off but its partitions still gain records, only Tanist cannot
+            // reach it. It then blocks no writes.
             let mut seen = snapshot
                 .reports
                 .values()
@@ -108,8 +115,9 @@ impl Sighting {
             let has_begun = previous
                 .is_none_or(|previous| !previous.failures.troubles.contains_key(&broker.id));
             if broker.trouble.is_some() && has_begun {
-                // What an earlier trio leader has judged may have blocked nothing until a moment
-                // ago.
+                // In its first sighting, a new trio leader does not date back a failure that an
+                // earlier trio leader has evaluated. That failure may have blocked no writes until
+                // a moment ago.
                 let was_judged = incident
                     .cost
                     .cost(readings.session_timeout())
@@ -154,7 +162,7 @@ impl Sighting {
         }
     }
 
-    /// Returns whether both show the same blocked partitions.
+    /// Returns whether `other` shows the same blocked partitions as this sighting.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.metadata, &other.metadata)
             && self.failures == other.failures
@@ -163,13 +171,13 @@ impl Sighting {
             && self.incidents == other.incidents
     }
 
-    /// Returns whether only Tanist cannot reach a broker.
+    /// Returns whether clients still write to a broker that Tanist cannot reach.
     pub(super) fn still_serves_clients(&self, broker: BrokerId) -> bool {
         self.troubled.contains(&broker) && !self.failures.troubles.contains_key(&broker)
     }
 
-    /// Returns whether a broker other than these lags in the metadata log, and is not fenced yet.
-    /// It does not learn of an election, so writes can wait for it afterwards.
+    /// Returns whether a broker outside of `brokers` lags in the metadata log, and is not fenced
+    /// yet. Such a broker does not learn of an election, so writes can wait for it afterwards.
     pub(super) fn has_lagging_broker_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
         self.incidents.iter().any(|(broker, (_, kind))| {
             *kind == FindingKind::MetadataLagging
@@ -178,10 +186,12 @@ impl Sighting {
         })
     }
 
-    /// Judges all partitions. One that waits for several brokers counts in the incident of each.
+    /// Returns the partitions that accept no writes, grouped by incident. A partition that waits
+    /// for several brokers counts in the incident of each broker.
     ///
-    /// It stays in an incident until it takes writes, also if the blame moves to another broker
-    /// or the incident is closed. `counted_in` returns the incidents that count it so far.
+    /// A partition stays in an incident until it accepts writes again, even if the blame moves to
+    /// another broker or the incident is closed. `counted_in` returns the incidents in which a
+    /// partition is counted so far.
     pub(super) fn blocked(
         &self,
         counted_in: impl Fn(&PartitionId) -> Vec<IncidentId>,
@@ -251,20 +261,23 @@ impl Sighting {
         is_found_late || (writes_wait && !self.failures.troubles.contains_key(&broker))
     }
 
-    /// Returns the brokers for which a partition waits, and whether it has too few that run.
-    /// Returns `None` if it takes writes.
+    /// Returns the brokers that keep a partition from accepting writes, or `None` if it accepts
+    /// them. The flag says that no failover can help: the partition is left without a leader, or
+    /// fewer than `min.insync.replicas` of its replicas run.
     fn awaited_brokers(&self, row: PartitionWithTopic<'_>) -> Option<(BTreeSet<BrokerId>, bool)> {
         let (id, partition, topic) = row;
         let failures = &self.failures;
         let outlook = failures.outlook(&self.metadata, row);
 
-        // The outlook passes over a crashed follower, because Kafka drops it within seconds.
+        // `outlook` ignores a crashed follower, because Kafka drops it from the ISR within seconds.
+        // But writes wait for that follower until then, so check for it here.
         let has_dead_member = partition.isr.iter().any(|member| failures.is_down(*member));
         if outlook.now.accepts_writes() && !has_dead_member && !self.waits_since.contains_key(id) {
             return None;
         }
 
-        // A replica outside of the ISR is missed only if too few others remain.
+        // Blame a replica outside of the ISR only if the remaining ones are too few to accept
+        // writes.
         let mut brokers: BTreeSet<BrokerId> = partition
             .replicas
             .iter()
@@ -303,10 +316,10 @@ impl Sighting {
     }
 }
 
-/// Returns the time since the last sign of life of a broker that has just got a trouble.
+/// Returns the time since the last sign of life of a broker that has just begun to fail.
 ///
-/// Its incident has the most exact date, but that can still be the date of an earlier failure. So a
-/// trouble is never older than the signs that a majority of the nodes sees now.
+/// The broker's incident has the most exact start time, but that time can belong to an earlier
+/// failure. So it is limited to the age of the signs that a majority of the nodes sees now.
 fn age_of_trouble(
     broker: &BrokerView,
     cost: &CostMeter,
@@ -334,7 +347,8 @@ fn age_of_trouble(
         oldest_sign
     };
 
-    // If all disks hang, the incident begins seconds after the last fetch of metadata.
+    // If all disks hang, the incident opens seconds after the broker last fetched metadata. So
+    // count from that last fetch.
     if broker.trouble == Some(BrokerTrouble::DiskHangs) {
         age.max(stalled_for(broker.id, snapshot))
     } else {
@@ -365,14 +379,16 @@ fn silent_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
         .unwrap_or_default()
 }
 
-/// Returns the trouble of a broker whose outage has this cause.
+/// Returns why a broker does not serve its clients, given that its outage was diagnosed as `kind`.
+/// Returns `None` if the diagnosis does not confirm a trouble.
 fn confirmed_trouble(
     broker: &BrokerView,
     kind: FindingKind,
     context: &StepContext<'_>,
     snapshot: &Snapshot,
 ) -> Option<BrokerTrouble> {
-    // A broker that reaches the controllers again is active a moment before its lag is seen to end.
+    // When a broker reaches the controllers again, Kafka unfences it a moment before the nodes see
+    // its metadata lag end. That remaining lag is no sign of a disk that hangs.
     let unfenced_at = context
         .observations
         .tracker
@@ -381,8 +397,9 @@ fn confirmed_trouble(
         .get(&broker.id);
     let is_just_unfenced = unfenced_at.is_some_and(|at| context.now.at.since(*at) < FENCED_WITHIN);
 
-    // A follower that has stopped to store records and metadata at the same time cannot store
-    // records as a leader either. Its log end offsets stand still, so they show no wait.
+    // Treat a slow follower as having a disk that hangs if it stopped storing records and metadata
+    // at the same time. It then cannot store records as a leader either. The offsets do not show
+    // that writes to it wait, because its log end offsets stand still.
     let failed_ago = context.log_time.since(context.state.failed_at(broker.id));
     if kind == FindingKind::SlowFollower
         && broker.trouble.is_none()
@@ -402,7 +419,8 @@ fn confirmed_trouble(
         // The nodes abstain, but the broker responds to none of them, and its clients wait.
         BrokerTrouble::Down if kind == FindingKind::Unknown => Some(BrokerTrouble::Down),
         _ if !kind.needs_failover() => None,
-        // It follows the metadata log, so it runs again, and fetches from other leaders.
+        // The broker keeps up with the metadata log, so its process runs and fetches from other
+        // leaders. It is only cut off from its clients.
         _ if kind != FindingKind::LeaderUnreachable
             && broker
                 .observations

@@ -1,8 +1,8 @@
 //! Finds out what another `detect.timeout` would have changed.
 //!
 //! Each node applies the timeout before a snapshot is taken, so a decision cannot be made again
-//! with another one. But the snapshots of an incident show when the silence of the broker began,
-//! and later ones when it ended.
+//! with another timeout. But the first snapshots of an incident show when the broker fell silent,
+//! and later ones show when it responded again.
 
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::decision::Decision;
 use tanist_model::failover::observation::{BrokerObservation, Reachability};
 
-/// Returns the first silence after which a timeout made the broker unreachable, and the position of
-/// the first decision about it. `None` if `tried` gives the broker the same timeout.
+/// Finds the first period in which the broker was silent for so long that it timed out. Returns
+/// that silence, and the index of the first decision about it. Returns `None` if the policy `tried`
+/// gives the broker the same timeout as the recorded one.
 pub(super) fn first_silence(
     decisions: &[(&Decision, &Policy)],
     tried: &Policy,
@@ -56,7 +57,8 @@ pub(super) fn first_silence(
             break;
         }
 
-        // Without the comparison, a second silence would count as a part of the first.
+        // Check that the broker has been silent ever since the first decision. Otherwise, a second
+        // silence would count as a part of the first.
         let is_same_silence = is_silent(seen)
             && seen
                 .silent_for
@@ -94,7 +96,8 @@ pub(super) fn mark_decisions(silence: &Silence, position: usize, all: &mut [Repl
             return;
         }
 
-        // Other settings cannot change a decision that is not made.
+        // With the tried timeout, this decision would not have been made. So drop any difference
+        // that the other tried settings cause in it.
         decision
             .difference
             .take_if(|difference| difference.cause == DifferenceCause::TriedSettings);
@@ -102,11 +105,12 @@ pub(super) fn mark_decisions(silence: &Silence, position: usize, all: &mut [Repl
     }
 }
 
-/// Two nodes get their last responses at different times, and their reports are up to half a second
-/// old.
+/// By how much the length of one silence can differ between two observations. The nodes get their
+/// last responses at different times, and their reports are up to half a second old.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// Returns what the deciding node has seen, or else another one.
+/// Returns a node's observation of the broker in a decision's snapshot. Prefers one that is not
+/// `Late`, and then that of the node that made the decision.
 fn observation<'a>(
     broker: BrokerId,
     decision: &'a Decision,

@@ -1,6 +1,7 @@
 //! Everything that a forecast depends on, and the file that `tanist snapshot` writes.
 //!
-//! The file has two lines of JSON. The first names the format, and has the SHA-256 of the second.
+//! The file has two lines of JSON. The first is a header with the name of the format and the
+//! SHA-256 of the second line, which holds the snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub struct ClusterSnapshot {
     /// How long brokers wait for a silent controller.
     #[serde(with = "Millis", rename = "forwarding_timeout_ms")]
     pub(super) forwarding_timeout: Duration,
-    /// Empty if they are not known.
+    /// The controllers of the KRaft quorum. Empty if they are not known.
     pub(super) controllers: BTreeSet<ControllerId>,
     pub(super) silent_controllers: BTreeSet<ControllerId>,
     pub(super) failures: FreshFailures,
@@ -46,7 +47,7 @@ pub struct ClusterSnapshot {
 #[derive(Serialize, Deserialize)]
 struct Header {
     format: String,
-    /// The version of audit records, because these contain snapshots too.
+    /// The version of the format. It is the version of audit records, which contain snapshots too.
     version: u16,
     sha256: Digest,
 }

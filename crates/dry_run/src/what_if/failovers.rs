@@ -36,8 +36,8 @@ const LASTED: Duration = Duration::from_secs(1);
 /// The records that Kafka has added to its metadata log meanwhile.
 const METADATA_RECORDS: u32 = 2;
 
-/// Whole plans are only listed until they cover this many partitions. Those for a large rack have
-/// dozens of megabytes.
+/// The answer includes whole plans only until they cover this many partitions. The plans for a
+/// large rack would have dozens of megabytes.
 const DETAILED_PARTITIONS_MAX: usize = 5_000;
 
 /// What Tanist would do about a failure.
@@ -49,16 +49,18 @@ pub(super) struct Failovers {
     /// The eligible replicas of each partition that needs a leader, the best first.
     pub(super) scores: BTreeMap<PartitionId, Arc<[ScoredReplica]>>,
     pub(super) has_fast_failover: bool,
-    /// How many log end offsets are assumed.
+    /// For how many replicas the forecast assumes a log end offset, because none has been read yet.
     pub(super) unread_replicas: usize,
-    /// The question about the first plan that would run. Only a node can ask it.
+    /// The question for the language model about the first plan that would run. The dry run only
+    /// prepares the question; a running node has to ask it.
     pub(super) review: Option<Box<Review>>,
 }
 
 impl Failovers {
-    /// Only one plan runs at a time (invariant 9), so each decision sees the result of those before
-    /// it. A plan that the guard holds back gets another try after the others, because they may
-    /// have replaced a dead leader that was in its way.
+    /// Decides about all failed brokers, one after the other. Only one plan runs at a time
+    /// (invariant 9), so each decision sees the result of the earlier ones. A plan that the guard
+    /// holds back is tried again after the others, which may have replaced a dead leader that was
+    /// in its way.
     pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
         let mut snapshot = failed_snapshot(dry_run, failure);
         let awaited = awaited_log_end_offsets(dry_run, failure);
@@ -189,7 +191,8 @@ impl Failovers {
             }
             None => ActionSummary::DoesNotNotice,
         };
-        // The failed brokers do not respond in this snapshot already.
+        // Pass 0 as the number of further failures: in this snapshot, the failed brokers already
+        // count as not responding.
         if action.has_plan_to_run() && are_survivors_too_slow(snapshot.taken_by, 0, snapshot) {
             action = ActionSummary::DoesNotAct(Inaction::BrokersTooSlow);
         }
@@ -235,8 +238,8 @@ impl Failovers {
         decision
     }
 
-    /// Returns the metadata with only the partitions of these brokers. Their decision depends on no
-    /// others, and is much faster.
+    /// Returns the metadata with only the partitions that these brokers host. The decision about
+    /// these brokers depends on no other partitions, and is much faster without them.
     fn metadata_of(&self, brokers: &[BrokerId], dry_run: &DryRun<'_>) -> ClusterMetadata {
         let whole = dry_run.metadata;
         let mut hosted: Vec<PartitionId> = brokers
@@ -320,8 +323,8 @@ impl Failovers {
     }
 }
 
-/// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked
-/// about a failure, though.
+/// Turns the finding of a controlled shutdown into that of a crash. A broker that dies while it is
+/// in no ISR looks as if it had been shut down, but the question was about a failure.
 fn without_shutdown(mut evaluated: EvaluatedFinding) -> EvaluatedFinding {
     if evaluated.finding.kind == FindingKind::BrokerShutDown {
         evaluated.finding.kind = FindingKind::BrokerCrashed;
@@ -333,17 +336,19 @@ fn without_shutdown(mut evaluated: EvaluatedFinding) -> EvaluatedFinding {
 /// Returns the snapshot in which each node has seen the failure.
 fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
-    // At a real failure, Tanist reads the partitions of the failed brokers anew. It does not matter
-    // how many brokers have responded to the last reading in time.
+    // Treat the metadata as complete. After a real failure, Tanist would read the partitions of the
+    // failed brokers again, so it does not matter how many brokers responded to the last reading.
     snapshot.metadata_scope = ReadScope::Cluster;
     snapshot.metadata_sources.clear();
 
     let constraints = &mut snapshot.constraints;
-    // A running plan ends within seconds. An isolation comes later than the failover.
+    // Ignore a running plan, because it ends within seconds. Also leave isolation out of this
+    // decision, because it comes later than the failover.
     constraints.in_flight = None;
     constraints.isolation = None;
 
-    // An earlier outage would give the new one its name.
+    // Forget earlier outages of these brokers. Otherwise, the invented failure would be diagnosed
+    // with the cause of the earlier outage.
     for (broker, status) in &mut constraints.brokers {
         if failure.brokers.contains(broker) {
             status.outage = None;
@@ -384,8 +389,9 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     snapshot
 }
 
-/// Stands in for the read of all followers after a failure: each lacks what it lags by. Their regular
-/// readings are seconds apart, and can make a healthy follower look worse than one that lags.
+/// Invents the log end offsets that Tanist would read from all followers after a real failure: each
+/// follower lacks as many records as it lags by. The regular readings are no substitute. They are
+/// seconds apart, and can make a healthy follower look worse than one that lags.
 fn freeze_lags(snapshot: &mut Snapshot) {
     let mut missing_records = Vec::new();
     let mut ends = Vec::new();
@@ -419,12 +425,12 @@ fn freeze_lags(snapshot: &mut Snapshot) {
     snapshot.fresh_log_end_offsets.extend(ends);
 }
 
-/// Returns the log end offsets for which a real failover would wait: those of new replicas, which
-/// the regular probe has not read yet.
+/// Invents the log end offsets of new replicas, which the regular probe has not read yet. A real
+/// failover would wait until they are read.
 ///
-/// Without them, a healthy replica would not be eligible, and the forecast would name another
-/// leader than the failover. A replica that is in sync is taken to be as long as the others.
-/// Brokers that do not respond to the probe at all get none.
+/// Without these offsets, a healthy replica would not be eligible, and the forecast would name
+/// another leader than a real failover. An in-sync replica is assumed to be as long as the longest
+/// other one. Brokers that do not respond to the probe at all get no offset.
 fn awaited_log_end_offsets(
     dry_run: &DryRun<'_>,
     failure: &Failure,
@@ -469,10 +475,11 @@ fn awaited_log_end_offsets(
     awaited
 }
 
-/// Changes a node's observation of a broker that leads `led` partitions.
+/// Changes a node's observation of a broker to what the node would see after `fault`. The broker
+/// leads `led` partitions.
 ///
-/// Only records that other leaders get can show that the followers of this one work. Without them,
-/// a person decides.
+/// `has_other_traffic` says whether other leaders get records. Only such records can show that the
+/// followers of this broker work. Without them, a person decides about `FollowersCutOff`.
 fn observe(
     fault: BrokerFailure,
     led: u32,
@@ -512,7 +519,8 @@ fn observe(
     };
 
     if observation.reachability.is_unreachable() {
-        // The last response is older than the failure, so it does not contradict.
+        // Date the broker's last response before the failure. A later response would contradict the
+        // other nodes' votes.
         let last_response = Some(LASTED.saturating_mul(2));
         observation.unchanged_for = LASTED;
         observation.client_traffic = ClientTraffic::None;

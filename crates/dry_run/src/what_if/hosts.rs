@@ -14,7 +14,8 @@ use tanist_observe::readings::Readings;
 /// The controllers begin an election after this time (`controller.quorum.fetch.timeout.ms`).
 const ELECTION_TIME: Duration = Duration::from_secs(2);
 
-/// In trials that ended the active controller, Tanist's failover took 4.1 to 4.3 s at best.
+/// How long Tanist needs to reach a new active controller. In experiments that ended the active
+/// controller too, Tanist's failover took 4.1 to 4.3 s at best.
 const NEW_CONTROLLER_REACHED_AFTER: Duration = Duration::from_secs(4);
 
 /// A broker turns to another controller after these timeouts. The values are Kafka's defaults.
@@ -50,7 +51,8 @@ impl DryRun<'_> {
             .collect()
     }
 
-    /// A broker that is also a controller has the same ID in both roles.
+    /// Returns what happens to Kafka's controller quorum if `brokers` fail. A broker that is also a
+    /// controller is recognized by having the same ID in both roles.
     pub(super) fn controllers_after(
         &self,
         fault: BrokerFailure,
@@ -96,7 +98,8 @@ impl DryRun<'_> {
         };
         let alone = usual_alone + ELECTION_TIME;
 
-        // The controllers elect while Tanist waits for a silent broker.
+        // If the broker hangs, the controllers elect while Tanist still waits for `detect.timeout`.
+        // The two times overlap, so subtract the timeout.
         let delay = if usual.failure == BrokerFailure::Hang {
             NEW_CONTROLLER_REACHED_AFTER
                 .max(ELECTION_TIME + self.cluster.forwarding_timeout)

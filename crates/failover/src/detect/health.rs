@@ -18,7 +18,8 @@ use tanist_model::kafka::authentication::AuthenticationFailure;
 pub struct ClusterHealth {
     /// The brokers that are in the metadata or have an outage.
     known: BTreeSet<BrokerId>,
-    /// Also has the brokers that are only in the nodes' reports.
+    /// The health of the `known` brokers, and of the brokers that appear only in the nodes'
+    /// reports.
     brokers: BTreeMap<BrokerId, BrokerHealth>,
     unobserved: BrokerHealth,
 }
@@ -30,28 +31,28 @@ pub struct BrokerHealth {
     pub finding: Option<Finding>,
     pub contact: Contact,
     pub process: Process,
-    /// What a majority sees now, although the broker responds.
+    /// The gray failure that a majority of the nodes sees now, although the broker responds.
     gray_failure: Option<FindingKind>,
     /// The time since the first node saw it as unreachable. Zero if no node does.
     pub unreachable_for: Duration,
-    /// When a node sent the last request to which the broker has responded. Nodes that cannot reach
-    /// it any more do not count.
+    /// How long ago a node sent the last request to which the broker has responded. Nodes that can
+    /// no longer reach the broker are left out.
     pub responded_ago: Option<Duration>,
     /// Some nodes cannot reach it, but others can. All nodes should probe it again at once.
     pub is_disputed: bool,
     /// It refuses connections, but the metadata is too old to show whether it was shut down.
     pub awaits_metadata: bool,
-    /// It has an outage, and now fails for a new reason.
+    /// The broker already has an outage, and now fails for a new reason.
     pub has_failed_again: bool,
-    /// Its followers were cut off, and Kafka has shrunk an ISR to it. The high watermarks then show
-    /// nothing any more, so it has no finding, but its failure lasts.
+    /// The broker's followers were cut off from it, and Kafka has left it alone in an ISR. Its high
+    /// watermarks then advance again, so it has no finding, although the failure lasts.
     pub has_lost_followers: bool,
     /// How many long pauses a majority has seen in the last minutes.
     pub long_pauses: u32,
     /// How long its responses take, if a majority finds them slow.
     pub slow_responses: Option<Duration>,
-    /// Why new connections fail, although the open ones work. `None` if the reason is in the
-    /// credentials that only Tanist uses.
+    /// Why new connections to the broker fail, although the open ones work. `None` if the error
+    /// concerns only Tanist's own credentials, and so does not affect clients.
     pub new_connection_error: Option<ProbeError>,
 }
 
@@ -62,7 +63,8 @@ pub enum Contact {
     Reachable,
     /// A majority gets responses, but the broker has only just returned.
     Returning,
-    /// There is no majority, or a node contradicts it. A broker that hangs stays here for seconds.
+    /// The nodes have no majority about the broker, or one node contradicts the majority. A broker
+    /// that hangs stays in this state for seconds.
     #[default]
     Unclear,
     /// A majority cannot reach it, and no node contradicts.
@@ -72,15 +74,16 @@ pub enum Contact {
 /// What the nodes can tell about the process of a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Process {
-    /// It follows the metadata log, and no node waits for it in vain. So it passes requests on to the
-    /// active controller.
+    /// The broker keeps up with the metadata log, and no node finds it unreachable. So it can
+    /// forward requests to the active controller.
     ReachesController,
     #[default]
     Unclear,
     /// It is unreachable, and either refuses connections or was fenced. It may only be frozen.
     Down,
-    /// It refuses connections, and no longer follows the metadata log. A broker behind a proxy never
-    /// counts, because the proxy closes connections to a frozen process just as to a dead one.
+    /// The broker refuses connections, and no longer follows the metadata log. A broker behind a
+    /// proxy is never judged dead, because the proxy closes connections to a frozen process just as
+    /// to a dead one.
     Dead,
 }
 
@@ -106,7 +109,7 @@ impl ClusterHealth {
         }
     }
 
-    /// Returns the default for a broker that the snapshot does not name.
+    /// Returns the health of a broker, or the default if the snapshot does not name that broker.
     pub fn of(&self, broker: BrokerId) -> &BrokerHealth {
         self.brokers.get(&broker).unwrap_or(&self.unobserved)
     }
@@ -119,7 +122,8 @@ impl ClusterHealth {
             .collect()
     }
 
-    /// Chooses from the brokers that are in the metadata or have an outage.
+    /// Returns the brokers whose health `matches`, among those that are in the metadata or have an
+    /// outage.
     pub fn brokers_where(&self, matches: impl Fn(&BrokerHealth) -> bool) -> BTreeSet<BrokerId> {
         self.known
             .iter()
@@ -165,7 +169,8 @@ fn judge(
     let evidence = broker_evidence(broker, snapshot, policy);
     let outage = snapshot.outage(broker);
     let has_failed_again = has_failed_again(broker, &evidence, snapshot, policy);
-    // What an earlier failure looked like says nothing about a new one.
+    // If the broker has failed for a new reason, classify it without its earlier outage, which says
+    // nothing about the new failure.
     let ongoing = if has_failed_again { None } else { outage };
 
     BrokerHealth {
@@ -219,7 +224,8 @@ fn process(
     let votes = &evidence.votes;
     let may_be_a_proxy = votes.needs_second_sign() && !is_lagging;
     let refuses = votes.mostly_refused() && !may_be_a_proxy;
-    // A request can also be held on its way from one node to the broker.
+    // A majority of responses is not enough to show that the broker forwards requests. The path
+    // from a single node to the broker can also hold a request up.
     let responds_to_all = votes.responds_to_majority() && votes.unreachable == 0;
 
     if is_crashed(evidence) && !votes.needs_second_sign() {

@@ -1,5 +1,5 @@
-//! Facts about brokers that the guard needs. It counts them again instead of using the code of
-//! `votes`.
+//! The facts about brokers that the guard needs. The guard counts the votes itself instead of using
+//! the module `votes`, so that it does not share a mistake of that code.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,8 @@ pub(super) struct GuardContext<'a> {
 }
 
 impl GuardContext<'_> {
-    /// The view of a single node is enough to say what Tanist would do, but never to do it.
+    /// Returns how many nodes must agree about a broker: a majority, and at least two if Tanist may
+    /// act. In mode `observe`, a single node can say what Tanist would do.
     pub(super) fn votes_needed(&self) -> u8 {
         let majority = u8::try_from(self.snapshot.voters.len() / 2 + 1).unwrap_or(u8::MAX);
         if self.policy.mode == Mode::Observe {
@@ -89,9 +90,9 @@ impl GuardContext<'_> {
             .count()
     }
 
-    /// Returns the number of nodes that see the broker as unreachable, minus those that contradict.
-    /// A node contradicts if it got a response to a request that it sent after the first of them
-    /// saw the failure.
+    /// Returns the number of nodes that see the broker as unreachable, minus the number of nodes
+    /// that contradict them. A node contradicts if the broker has responded to a request that the
+    /// node sent after the failure was first seen.
     pub(super) fn unreachable_votes(&self, broker: BrokerId) -> u8 {
         let durations = self.unreachable_durations(broker);
         let Some(longest) = durations.iter().max() else {
@@ -108,7 +109,8 @@ impl GuardContext<'_> {
     /// Returns whether a majority cannot reach a broker that a plan would elect.
     ///
     /// If most brokers are unreachable, all nodes abstain. Tanist then replaces no broker, but
-    /// people's changes still run. So if too few nodes vote, the others count here too.
+    /// people's changes still run and need this check. So if too few nodes vote, the reports of the
+    /// abstaining nodes count too.
     pub(super) fn is_unreachable_target(&self, broker: BrokerId) -> bool {
         let needed = self.votes_needed();
         if self.voting_observations(broker).count() >= usize::from(needed) {
@@ -142,8 +144,9 @@ impl GuardContext<'_> {
         refused > timed_out
     }
 
-    /// Returns `true` if the votes against the broker rest on connections that were accepted and
-    /// closed.
+    /// Returns `true` if the nodes that cannot reach the broker are a majority only with those
+    /// whose connections were accepted and then closed. A proxy can cause that, so a second sign is
+    /// needed.
     pub(super) fn needs_second_sign(&self, broker: BrokerId) -> bool {
         let closed = self.count(broker, |own| own.reachability == Reachability::Closed);
         let unreachable = self.count(broker, |own| own.reachability.is_unreachable());
@@ -168,24 +171,27 @@ impl GuardContext<'_> {
         lagging >= usize::from(self.votes_needed())
     }
 
-    /// Returns whether the broker had the newest metadata in the trio leader's own reading. Only
-    /// that one is renewed just before a step.
+    /// Returns whether the broker had caught up with the metadata log in the trio leader's own
+    /// reading. The other nodes' readings are not used, because they are not renewed just before a
+    /// step.
     pub(super) fn has_newest_metadata(&self, broker: BrokerId) -> bool {
         let own = self.snapshot.reports.get(&self.snapshot.taken_by);
         own.and_then(|received| received.report.brokers.get(&broker))
             .is_some_and(|seen| seen.metadata_lag.state == MetadataLagState::CaughtUp)
     }
 
-    /// Returns `true` if a majority sees the broker lag, and Kafka has shown a node no sign of its
-    /// life for this long. All nodes read that from the same controller.
+    /// Returns `true` if a majority sees the broker lag in the metadata log, and at least one node
+    /// has seen no progress for `span`. One node is enough for the duration, because all nodes read
+    /// it from the same controller.
     pub(super) fn has_stalled_for(&self, broker: BrokerId, span: Duration) -> bool {
         self.is_lagging(broker)
             && self.count(broker, |own| own.metadata_lag.stalled_for >= span) > 0
     }
 
     /// Returns `true` if the broker has been unreachable for a long time, and Kafka has fenced it
-    /// or Tanist has replaced it. Kafka never fences a broker that has only lost its clients. It
-    /// then does not count towards the blast radius.
+    /// or Tanist has replaced it. Such a broker does not count towards the blast radius. A
+    /// replacement by Tanist is enough, because Kafka never fences a broker that has only lost its
+    /// clients.
     fn is_long_replaced(&self, broker: BrokerId) -> bool {
         let state = self
             .snapshot
@@ -244,9 +250,9 @@ impl GuardContext<'_> {
 
     /// Returns the brokers that may have failed together with this one.
     ///
-    /// These are brokers that lag according to a node that also sees this one lag, and that have
-    /// not responded since it failed. If two processes are killed at the same time, one of them can
-    /// keep its connections open for 100 ms longer.
+    /// Another broker is suspected if one node sees both brokers lag in the metadata log, and it
+    /// has not responded since `broker` failed. It may not look unreachable yet: if two processes
+    /// are killed at the same time, one of them can keep its connections open for 100 ms longer.
     fn may_have_failed_with(&self, broker: BrokerId) -> BTreeSet<BrokerId> {
         // After the longest timeout, a broker that failed at the same time counts as unreachable
         // itself.
@@ -350,7 +356,8 @@ pub(super) fn unreachable_brokers(context: &GuardContext<'_>) -> BTreeSet<Broker
     })
 }
 
-/// The same, but also counts nodes in poor health, which may not vote.
+/// Like `unreachable_brokers`, but also counts the reports of nodes that may not vote, such as
+/// those in poor health.
 pub(super) fn reported_unreachable(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
     brokers_where(context, |broker| context.unreachable_reports(broker))
 }
@@ -415,8 +422,8 @@ pub(super) fn blast_radius_objection(
     })
 }
 
-/// The same, but also counts brokers that may have failed together with `broker`. `None` if there
-/// are none.
+/// Like `blast_radius_objection`, but also counts the brokers that may have failed together with
+/// `broker` and are not yet unreachable. Returns `None` if there are no such brokers.
 pub(super) fn expected_blast_radius_objection(
     broker: BrokerId,
     context: &GuardContext<'_>,

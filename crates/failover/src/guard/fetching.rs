@@ -21,7 +21,8 @@ use tanist_model::failover::plan::{Action, Origin, Plan, Step};
 use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::Objection;
 
-/// Objects to these steps of a plan that can wait until the cause is gone.
+/// Objects if `steps` would elect a leader while a member of the ISR cannot fetch, and the plan can
+/// wait until that member fetches again.
 pub(super) fn objection(
     steps: &[Step],
     plan: &Plan,
@@ -37,7 +38,8 @@ pub(super) fn objection(
     followers.map(Objection::WouldStallOrTruncate)
 }
 
-/// Returns the followers that a throttle would stall after a failover without a confirmed crash.
+/// Returns the followers that an exhausted throttle would keep from fetching after a failover.
+/// Ignores the partitions whose old leader has certainly crashed.
 fn throttled_followers(
     steps: &[Step],
     plan: &Plan,
@@ -82,7 +84,7 @@ fn throttled_followers(
     })
 }
 
-/// Returns the followers because of which a person decides about the plan.
+/// Returns the followers that cannot fetch, if the plan needs a person's approval because of them.
 pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
     match &plan.origin {
         Origin::Undo { .. } => blocking_followers(&plan.steps, plan, context).next(),
@@ -94,9 +96,12 @@ pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<
     }
 }
 
-/// Kafka waits 30 to 45 s for an old leader that does not fetch, even if its clients reach it again
-/// a second later. So the election helps only if the failure lasts, which Tanist cannot know. A
-/// broker that may have crashed is always replaced.
+/// Returns the failed leaders that may still run, but would not fetch as followers after a
+/// failover.
+///
+/// Kafka waits 30 to 45 s for such a follower, even if its clients reach it again a second later.
+/// So the election helps only if the failure lasts, which Tanist cannot know. A broker that may
+/// have crashed is not returned, because it is always replaced.
 fn blocking_old_leaders(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
     let mut may_return = BTreeSet::new();
     for (broker, kind) in plan.failed_brokers() {
@@ -126,12 +131,14 @@ fn blocking_followers(
 ) -> impl Iterator<Item = BlockingFollowers> {
     let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let check = FetchCheck::new(context.snapshot, &failed);
-    // If its canary partition fails, another failover makes the broker a follower again. So it must
-    // be able to fetch too, or that failover would have to wait.
+    // In a failback, check the new leader as a follower too. If its canary partition fails, another
+    // failover makes it a follower again, and that failover would have to wait if it could not
+    // fetch.
     let may_follow_again = matches!(plan.origin, Origin::Failback { .. });
 
     let mut by_cause: BTreeMap<ElectionObstacle, BTreeSet<BrokerId>> = BTreeMap::new();
-    // After a removal from the ISR, the old leader is no follower.
+    // Skip the steps that remove a broker from the ISR. The new leader does not wait for the old
+    // one after such a step.
     let elections = steps
         .iter()
         .filter(|step| !matches!(step.action, Action::RemoveFromIsr { .. }))
@@ -144,8 +151,9 @@ fn blocking_followers(
 
         let leader = (!may_follow_again).then_some(election.new_leader);
         for (broker, cause) in check.obstacles(&id, partition, leader) {
-            // `missing_records` objects to such an old leader too. A person should have to insist
-            // only once.
+            // The check in `missing_records` also objects to an old leader that lags in the
+            // metadata log. Report the same cause here, so that a person has to override it only
+            // once.
             let is_lagging_leader = election.old_leader == Some(broker)
                 && cause == ElectionObstacle::Finding(FindingKind::MetadataLagging);
             let cause = if is_lagging_leader {

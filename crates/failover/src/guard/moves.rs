@@ -37,8 +37,9 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
     check_only_stuck_partitions_move(plan, context, objections);
 }
 
-/// Objects to taking `broker` out of an ISR if a second replica has failed too. That replica
-/// leaves the ISR at any moment, and the request then removes a replica.
+/// Objects to taking `broker` out of an ISR if a second replica of the partition has failed too.
+/// The second replica can leave the ISR at any moment. If it does so before the request arrives,
+/// Kafka removes a replica from the partition.
 fn check_second_failure(
     broker: BrokerId,
     moves: &[Move],
@@ -97,7 +98,8 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
     }
 }
 
-/// Without a diagnosis, a partition gets a new leader only if that can end its wait.
+/// Checks a plan for `WritesStuck`, where the cause of the stuck writes is unknown. It may elect a
+/// new leader for a partition only if that election can unblock the partition's writes.
 fn check_only_stuck_partitions_move(
     plan: &Plan,
     context: &GuardContext<'_>,
@@ -122,8 +124,9 @@ fn check_only_stuck_partitions_move(
     }
 }
 
-/// A topic can be deleted while a plan waits for a person. The actuator leaves its partitions out,
-/// but a step without any would stop the plan.
+/// Objects to a step if none of its partitions exists any more. A topic can be deleted while a plan
+/// waits for a person. Deleted partitions are skipped when a step is sent, but a step with no
+/// partition left would stop the plan.
 fn check_any_partition_exists(
     step: &Step,
     context: &GuardContext<'_>,
@@ -165,7 +168,8 @@ fn check_size(
     }
 }
 
-/// `earlier` contains the moves of the steps before this one.
+/// Checks one move against the present state of its partitions. `earlier` contains the moves of the
+/// plan's earlier removals from the ISR, which will have changed that state.
 fn check_move(
     moved: &Move,
     action: &Action,
@@ -239,8 +243,9 @@ fn check_move(
     }
 }
 
-/// Returns `true` if the settings allow a fast failover, and it can cost the partition only its
-/// replica on `failed`. A broker that may only be pausing must not have its only other replica.
+/// Returns `true` if the settings allow a fast failover, and the partition can at worst lose its
+/// replica on `failed`. Returns `false` if `failed` may only be pausing and is one of just two
+/// in-sync replicas.
 fn may_fail_over_fast(
     failed: BrokerId,
     id: &PartitionId,
@@ -343,8 +348,9 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     object_to(reassigning, Objection::ReassignmentInProgress, objections);
 }
 
-/// Checks that Kafka accepts both lists of a removal from the ISR. If it refused the second one,
-/// the broker would no longer be a replica.
+/// Checks that Kafka accepts both replica lists of a removal from the ISR: the one without the
+/// failed broker, and the one that adds it again. If Kafka refused the second list, the broker
+/// would no longer be a replica.
 fn check_lists_are_accepted(
     id: &PartitionId,
     partition: &Partition,

@@ -36,8 +36,9 @@ pub(super) fn check_broker_step(
     }
 }
 
-/// Kafka refuses all replica lists that name an unregistered broker. And if the broker is the only
-/// in-sync member of a partition, no other replica can lead it.
+/// Objects to unregistering a broker if too few brokers would remain for the highest replication
+/// factor, because Kafka refuses replica lists that name an unregistered broker. Also objects if
+/// the broker is the only replica that can lead a partition.
 fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
     let metadata = &context.snapshot.metadata;
     let left = metadata
@@ -67,8 +68,9 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
     }
 }
 
-/// If a broker is alone in the ISR, Kafka can elect a member of the ELR. An ELR with only this
-/// broker counts even if the ISR has members, because it can lead if the ISR is lost.
+/// Returns whether a partition depends on this broker alone. That is so if the broker is alone in
+/// the ISR and the ELR is empty. It is also so if the broker is alone in the ELR, because only it
+/// could then lead if the ISR were lost.
 fn is_only_member(broker: BrokerId, partition: &Partition) -> bool {
     let is_alone_in_elr = partition.elr.len() == 1 && partition.elr.contains(&broker);
     let is_alone_in_isr = partition.isr.len() == 1 && partition.isr.contains(&broker);
@@ -182,11 +184,13 @@ fn check_new_min_isr(
     object_to(stopped, Objection::MinIsr, objections);
 }
 
-/// An unclean election is allowed only for a partition that has had no leader since its replicas
-/// were read, and only of a running replica to which no other is superior (invariant 7).
+/// Checks an unclean election (invariant 7). The partition must have had no leader since its
+/// replicas were read. The chosen replica must be on a running broker, and no other replica may
+/// have a later epoch, or a longer log in the same epoch.
 ///
-/// An open request of a fast failover does not hold it: the partition would stay down for up to
-/// half an hour, and the order is read back just before the election.
+/// An unanswered request of a fast failover is no reason to hold the election back. The partition
+/// would stay down for up to half an hour, and its replica order is read again just before the
+/// election.
 fn check_recovery(
     recovery: &PartitionRecovery,
     context: &GuardContext<'_>,
@@ -230,7 +234,8 @@ fn check_recovery(
         objections.insert(Objection::NotAPermutation { partition: id });
     }
 
-    // If the order is right already, Kafka gets no list of replicas.
+    // If the replica order is right already, the step sends no replica list. Kafka then cannot
+    // refuse one of its brokers, so the check is not needed.
     if order != partition.replicas {
         check_named_brokers(&order, context, objections);
     }

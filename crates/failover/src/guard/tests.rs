@@ -396,7 +396,7 @@ fn names_unregistered() {
 fn names_cordoned() {
     let cordoned = objections(&refused(""), "cordoned b3\n");
     assert_eq!(cordoned, [Objection::NamesCordoned(BrokerId(3))]);
-    // An election contains no replica list.
+    // A plain election sends no replica list, so a cordoned broker is no obstacle to it.
     let ordered = cut_off_from_clients().replace("of 1,2,3 isr 1,2,3", "of 2,1 isr 1,2");
     assert_eq!(names(&objections(&ordered, "cordoned b1\n")), [""; 0]);
 }
@@ -407,7 +407,7 @@ fn single_metadata_source() {
         objections(&refused(""), "single-source\n"),
         [Objection::SingleMetadataSource(BrokerId(2))]
     );
-    // No other broker could be asked.
+    // Metadata from a single broker is accepted if no other broker could be asked.
     let alone = "single-source\nn1 sees b3 late 10ms\nn2 sees b3 late 10ms\n";
     assert!(!names(&objections(&refused(""), alone)).contains(&"SingleMetadataSource"));
 }
@@ -972,7 +972,8 @@ fn cannot_fetch(broker: i32, cause: ElectionObstacle) -> [Objection; 1] {
     })]
 }
 
-/// The objections to a change that gives p0 to b1. They are the same just before the step.
+/// Returns the objections to a change that makes b1 the leader of p0. Also checks that the recheck
+/// just before the step gives the same objections.
 fn objections_to_change(
     (snapshot, policy): &(Snapshot, Policy),
     despite: Option<ElectionObstacle>,

@@ -18,7 +18,8 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::per_replica::PerReplica;
 
-/// Returns the partitions that come first. Empty if all should go in one step.
+/// Returns the busiest partitions, which a failover moves in a first small step. Returns an empty
+/// set if all partitions should move in one step.
 pub(super) fn busiest<'c, 'a: 'c>(
     changes: impl Iterator<Item = &'c PartitionMove<'a>> + Clone,
     failed_brokers: usize,
@@ -36,12 +37,14 @@ pub(super) fn busiest<'c, 'a: 'c>(
     most_written(partitions, count, snapshot)
 }
 
-/// Returns the partitions that a failover leaves alone for now, because its brokers may only pause.
+/// Returns the partitions that a failover leaves alone for now, because the failed brokers may only
+/// be pausing.
 ///
-/// Each partition that it changes gets a new leader epoch, and the other brokers need about 2 ms for
-/// one. With 4,000 partitions, a pause of 4.5 s would become an outage of 12 s. So until the failure
-/// has lasted as long as Kafka would wait, all its plans together cover only what the others apply
-/// in about a second. The other partitions wait no longer than with Kafka alone.
+/// Each partition that a failover changes gets a new leader epoch, and the other brokers need about
+/// 2 ms to apply one. With 4,000 partitions, a pause of 4.5 s would become an outage of 12 s. So at
+/// first, all plans for the failure together change only as many partitions as the brokers apply in
+/// about a second. This limit ends when the failure has lasted as long as Kafka would wait, so the
+/// remaining partitions wait no longer than with Kafka alone.
 pub(super) fn left_during_pause(
     failed: &BTreeSet<BrokerId>,
     kind: FailoverKind,
@@ -96,15 +99,17 @@ pub(super) fn left_during_pause(
         .collect()
 }
 
-/// An approval is valid for one plan only, and each new rate would make it another plan.
+/// Returns whether a plan may depend on the partitions' write rates. In mode `approve`, it may not:
+/// an approval is valid for one plan only, and each new rate would change the plan.
 fn may_depend_on_rates(policy: &Policy) -> bool {
     policy.mode != Mode::Approve
 }
 
-/// Returns up to `count` of these partitions that get records, the busiest ones.
+/// Returns the busiest of these partitions, at most `count`. Idle partitions are left out.
 ///
-/// Every consumer group and every transaction needs one partition of Kafka's own topics, however
-/// few records it gets. But there can be a hundred, so they get at most half of the places.
+/// Partitions of Kafka's internal topics come first, however few records they get, because every
+/// consumer group and every transaction needs one. But there can be a hundred of them, so they make
+/// up at most half of `count`.
 fn most_written(
     partitions: impl Iterator<Item = (PartitionId, TopicKind)>,
     count: usize,
@@ -127,9 +132,9 @@ fn most_written(
 
 /// How busy a partition is. The fields are compared in this order.
 ///
-/// A replica keeps its rate of records when it stops growing, so a partition that was busy
-/// yesterday still has one. The rate of bytes is that of the last half minute, but a new producer
-/// does not show in it yet.
+/// The two fields come from different rates. The rate of records keeps its value when a replica
+/// stops growing, so a partition that was busy yesterday still has one. `has_grown_recently` comes
+/// from the rate of bytes, which covers the last half minute but does not yet show a new producer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Traffic {
     has_grown_recently: bool,

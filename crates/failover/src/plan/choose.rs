@@ -30,7 +30,7 @@ pub(super) struct Target<'a> {
     pub(super) unreplicated_records: Option<u64>,
 }
 
-/// Internal topics are moved last.
+/// Whether a topic belongs to users or to Kafka itself. A plan moves internal topics last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TopicKind {
     User,
@@ -41,7 +41,7 @@ pub(super) enum TopicKind {
 pub(super) struct LeaderChoices<'a> {
     pub(super) targets: Vec<Target<'a>>,
     pub(super) no_eligible_replica: Vec<PartitionId>,
-    /// Those of them that have a candidate, and only wait for
+    /// The partitions in `no_eligible_replica` that have a candidate, and are held back only by
     /// [`Ineligible::MissingRecordsUnknown`].
     pub(super) missing_records_unknown: BTreeSet<PartitionId>,
     pub(super) choices: Vec<LeaderChoice>,
@@ -50,7 +50,8 @@ pub(super) struct LeaderChoices<'a> {
 }
 
 impl LeaderChoices<'_> {
-    /// Returns the reason that keeps all partitions from an election, if it ends without a repair.
+    /// Returns a temporary reason that keeps every partition from an election, if they all share
+    /// one. A temporary reason ends without a repair.
     pub(super) fn shared_passing_reason(&self) -> Option<Ineligible> {
         if self.choices.is_empty() {
             return None;
@@ -118,7 +119,9 @@ pub(super) fn choose_leaders<'a>(
     })
 }
 
-/// `waits_for_missing_records` gets a partition with its old and its new leader.
+/// Scores the replicas of each partition that a `failed` broker leads, and chooses the new leader.
+/// `waits_for_missing_records` is called with a partition, its old leader and the best candidate.
+/// If it returns `true`, the partition gets no new leader in this plan.
 fn choose<'a>(
     failed: &BTreeSet<BrokerId>,
     left_during_pause: &BTreeSet<PartitionId>,
@@ -178,8 +181,9 @@ fn choose<'a>(
         let keeps_returning = snapshot
             .outage(broker)
             .is_some_and(|outage| outage.moved_away_twice.contains(id));
-        // Under a throttle that is used up, an election stops writes until a person acts, while the
-        // old leader may recover by itself. After a crash, Kafka would elect anyway.
+        // Do not elect while a follower's replication throttle is used up. The election would stop
+        // writes until a person acts, whereas the old leader may recover by itself. A crash is the
+        // exception, because Kafka would then elect anyway.
         let is_throttled = !crashed.contains(&broker)
             && obstacles
                 .iter()
@@ -254,12 +258,14 @@ fn followers_to_wait_out(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BTreeSet<BrokerId> {
-    // Kafka drops a stalled follower by itself, so only a leader that may just pause is worth a wait.
+    // Postpone an election only if the failed leaders may just be pausing. Otherwise, waiting gains
+    // nothing, because Kafka drops a stalled follower from the ISR by itself.
     if !may_only_pause(failed, snapshot, policy) {
         return BTreeSet::new();
     }
 
-    // Kafka soon fences a follower that has failed altogether, which ends the wait for it.
+    // Leave out the followers that have failed altogether. Kafka soon fences them, so a new leader
+    // would not wait long for them.
     let stalled = snapshot.stalled_followers.keys().copied();
     stalled
         .filter(|follower| {
@@ -387,8 +393,8 @@ pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool 
     })
 }
 
-/// Returns the acks=1 records that may be lost by these changes, per topic. Each change is a
-/// partition with what its new leader lacks, if that is known.
+/// Returns, for each topic, how many records with acks=1 these elections may delete. Each item of
+/// `changes` is a partition, with the number of records that its new leader lacks, if known.
 pub(super) fn records_at_risk(
     changes: impl Iterator<Item = (PartitionId, Option<u64>)>,
 ) -> Vec<RecordsAtRisk> {

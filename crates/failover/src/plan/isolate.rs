@@ -23,8 +23,8 @@ use tanist_model::failover::snapshot::Snapshot;
 /// and the command would end the new process.
 ///
 /// Silence alone is not enough either, because only Tanist's own packets may be lost. Kafka must
-/// miss the broker too: in the metadata log, or in all ISRs. Unless both hold, the guard leaves the
-/// plan to a person.
+/// see the failure too: the broker has stopped fetching the metadata log, or has dropped out of all
+/// ISRs. Unless both are true, the guard leaves the plan to a person.
 pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     let Some(limits) = &snapshot.constraints.isolation else {
         return false;
@@ -56,7 +56,8 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         .get(&finding.broker)
         .is_none_or(|load| load.shared_isrs == 0);
 
-    // If the broker has just begun to lag, the guard will soon allow the plan without a person.
+    // If the broker has only just begun to lag in the metadata log, wait until it has lagged for
+    // `isolate.after`. The guard then allows the plan without a person.
     let is_missed_by_kafka = if stalled_for.is_zero() {
         is_in_no_isr && finding.catch_up.state == MetadataLagState::CaughtUp
     } else {

@@ -1,7 +1,8 @@
 //! Finds the partitions whose followers are too far behind a leader that may still run.
 //!
-//! The guard would hold a whole plan back for one of them. So the plan leaves them out for as long
-//! as Kafka would wait for that leader. After that, the guard lets them move or asks a person.
+//! The guard would hold back a whole plan because of one such partition. So the plan leaves these
+//! partitions out for as long as Kafka would wait for their leader. After that, the guard lets them
+//! move or asks a person.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use tanist_model::failover::snapshot::Snapshot;
 #[derive(Debug)]
 pub(super) struct AwaitedBrokers<'a> {
     snapshot: &'a Snapshot,
-    /// Whether each one still follows the metadata log, so that Kafka would keep it.
+    /// For each broker, whether it still follows the metadata log. If it does, Kafka would not
+    /// fence it, and it would stay the leader.
     is_kept: BTreeMap<BrokerId, bool>,
 }
 
@@ -30,13 +32,15 @@ impl<'a> AwaitedBrokers<'a> {
         let is_kept = failed
             .filter(|broker| is_newly_unreachable(*broker, snapshot, policy))
             .filter(|broker| !has_crashed(*broker, snapshot, policy))
-            // A person who has been asked about the records keeps that question.
+            // Skip a broker if a person has already been asked about the records that its failover
+            // would delete. That question stays with the person.
             .filter(|broker| {
                 let outage = snapshot.outage(*broker);
                 outage.is_none_or(|outage| outage.loss_left_to_person.is_none())
             })
             .map(|broker| (broker, !is_lagging(broker, snapshot, policy)))
-            // While clients still write, the guard holds the whole plan back, and says why.
+            // Skip a broker that follows the metadata log while clients still write to it. The
+            // guard then holds the whole plan back, and gives the reason.
             .filter(|&(broker, is_kept)| {
                 let traffic = client_traffic(broker, snapshot, policy);
                 !(is_kept && matches!(traffic, ClientTraffic::Active(_)))
@@ -49,7 +53,8 @@ impl<'a> AwaitedBrokers<'a> {
         self.is_kept.contains_key(&broker) && self.snapshot.missing_records_unknown.contains(id)
     }
 
-    /// Returns whether a partition is above its own limit, if `leader` replaces `broker`.
+    /// Returns whether the partition exceeds its own limit for missing records or for lag, if
+    /// `leader` replaces `broker`.
     pub(super) fn exceeds_own_limit(
         &self,
         id: &PartitionId,
@@ -59,7 +64,9 @@ impl<'a> AwaitedBrokers<'a> {
         self.excess_loss(id, broker, leader) > 0 || self.excess_lag(id, broker) > 0
     }
 
-    /// Returns whether these elections together need more than the failover has left of its limit.
+    /// Returns whether these elections together exceed `EXCESS_RECORDS_MAX`, the allowance for
+    /// records beyond the partitions' own limits. The deleted records and the lag are each compared
+    /// with it. For deleted records, earlier plans of the failover have used up a part.
     pub(super) fn exceed_limit(&self, targets: &[Target<'_>]) -> bool {
         let mut loss: u64 = 0;
         let mut lag: u64 = 0;
@@ -92,11 +99,12 @@ impl<'a> AwaitedBrokers<'a> {
         records.saturating_sub(missing.limit_records)
     }
 
-    /// Returns by how much all followers lag beyond the partition's limit, if Kafka would keep the
-    /// broker.
+    /// Returns the sum of the records by which the followers lag beyond the partition's limit.
+    /// Returns 0 unless `broker` still follows the metadata log, so that Kafka would keep it as the
+    /// leader.
     ///
-    /// After an election, writes with acks=all pause until the slowest follower has fetched. A short
-    /// fault of the client network costs less.
+    /// The lag matters because, after an election, writes with acks=all pause until the slowest
+    /// follower has fetched. It costs less to wait out a short fault of the client network.
     fn excess_lag(&self, id: &PartitionId, broker: BrokerId) -> u64 {
         if self.is_kept.get(&broker) != Some(&true) {
             return 0;

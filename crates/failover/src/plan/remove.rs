@@ -1,9 +1,9 @@
 //! Takes a failed broker out of the ISR, so that writes with `acks=all` no longer wait for it.
 //!
-//! The request names each partition three times: first without the failed broker, then with all of
-//! them in two orders. In the last list, **every replica must have another place than now.**
-//! Otherwise Kafka's controllers can halt. `docs/internals/kafka-behaviour.md` explains the
-//! request.
+//! The request names each partition three times. The first replica list lacks the failed broker,
+//! and the next two have all replicas, in two orders. In the last list, **every replica must have
+//! another place than now.** Otherwise Kafka's controllers can halt.
+//! `docs/internals/kafka-behaviour.md` explains the request.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,8 @@ use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 /// A transaction coordinator loads about 50 MB a second, as measured on two cores.
 const LOADED_BYTES_PER_MS: u128 = 50_000;
 
-/// What becomes of the ISRs that the failed brokers share with others.
+/// The partitions in which a plan takes a failed broker out of the ISR, and those in which it
+/// cannot.
 pub(super) struct Removals<'a> {
     pub(super) removals: Vec<Removal<'a>>,
     pub(super) left_in_isr: Vec<LeftInIsr>,
@@ -39,13 +40,14 @@ pub(super) struct Removal<'a> {
     pub(super) broker: BrokerId,
     /// Takes the broker out of the ISR.
     pub(super) first: PartitionMove<'a>,
-    /// Makes the leader the preferred one, if the first change could not. Otherwise Kafka would
-    /// soon elect another leader.
+    /// A second move that puts the leader first in the replica list, if `first` could not.
+    /// Otherwise, Kafka would soon elect the preferred replica instead.
     pub(super) then: Option<PartitionMove<'a>>,
 }
 
-/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` are the new
-/// leaders of their partitions, unless the broker is only a slow follower.
+/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` names the
+/// new leaders of the partitions that they lead. A broker that is only a slow follower keeps its
+/// own partitions.
 pub(super) fn removals<'a>(
     failed: &BTreeSet<BrokerId>,
     targets: &[Target<'a>],
@@ -110,7 +112,8 @@ pub(super) fn removals<'a>(
             .or(partition.leader)
             .filter(|leader| *leader != broker);
 
-        // The request begins a new leader epoch, also if the leader stays.
+        // Check that the other members can fetch. The request begins a new leader epoch, even if
+        // the leader stays the same.
         let obstacles: BTreeSet<ElectionObstacle> = fetch_check
             .obstacles(id, partition, leader)
             .into_iter()
@@ -119,12 +122,14 @@ pub(super) fn removals<'a>(
             .collect();
         let is_throttled = obstacles.contains(&ElectionObstacle::Throttle);
 
-        // Under a new leader, a stalled follower may fetch again. Under the same one, it would only
-        // stay in the ISR for longer: a new leader epoch restarts `replica.lag.time.max.ms`.
+        // Do not send the request if the leader stays and another follower is stalled. The new
+        // leader epoch would restart `replica.lag.time.max.ms`, and keep that follower in the ISR
+        // for longer. Under a new leader, the follower may fetch again.
         let waits_for_another =
             leader == partition.leader && obstacles.contains(&ElectionObstacle::Stalled);
 
-        // The first list of the request would name a broker that is about to leave the ISR (see
+        // If a second member of the ISR has failed, the first replica list of the request would
+        // name a broker that is about to leave the ISR. That can cost replicas (see
         // `objection_to`).
         let has_second_failure = failed_members.next().is_some()
             || waits_for_another
@@ -137,8 +142,9 @@ pub(super) fn removals<'a>(
         let delays_return = snapshot.throttled_topics.contains(&id.topic)
             && stays_under_throttle(broker, partition.leader, snapshot, policy);
 
-        // If the last member died next, the partition would stay offline although this broker has
-        // woken up and has all records. Kafka alone keeps it in the ISR through a short pause.
+        // Keep a silent broker in an ISR of two, as Kafka alone does during a short pause. If
+        // Tanist removed it and the other member died next, the partition would stay offline,
+        // although this broker has woken up and has all records.
         let gives_up_other_replica = partition.isr.len() == 2 && only_silent.contains(&broker);
 
         let reloads_slowly = slow_reloads.contains(id);
@@ -179,10 +185,10 @@ pub(super) fn removals<'a>(
 /// Returns the partitions of `__transaction_state` whose healthy leaders would serve transactions
 /// sooner if Kafka itself removed the failed follower.
 ///
-/// The request begins a new leader epoch, and Kafka's own removal does not. In a new epoch, a
+/// Tanist's request begins a new leader epoch, and Kafka's own removal does not. In a new epoch, a
 /// transaction coordinator loads each partition from its disk again, one after the other. Group
-/// coordinators do not. All partitions of a coordinator are left together: otherwise the next plan
-/// would take the rest, because it fits into the time.
+/// coordinators do not. Either all or none of a coordinator's partitions are returned. If only some
+/// were left to Kafka, the next plan would find them quick enough to load, and take them too.
 fn slow_reloads(
     failed: &BTreeSet<BrokerId>,
     finding: &Finding,
@@ -224,7 +230,8 @@ fn slow_reloads(
     slow
 }
 
-/// A follower that is only unreachable, or only lags in the metadata log, may still fetch.
+/// Returns whether a majority cannot reach the broker, and it has not kept up with the metadata log
+/// since. One sign alone is not enough, because such a follower may still fetch.
 fn is_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let progress = catch_up(broker, snapshot, policy);
     count_votes(broker, snapshot, policy).confirmed_unreachable()
@@ -264,7 +271,8 @@ fn removal(
     let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
     let first = PartitionMove::new(*id, kind_of_topic(topic), partition, turned, leader);
 
-    // Electing the first replica must not change the leader.
+    // Choose the final replica order. It must begin with the leader, so that a preferred leader
+    // election changes nothing.
     let keeps_order =
         partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
     let order = if keeps_order {
@@ -304,8 +312,8 @@ fn shared_isrs(
         .filter(move |(_, partition, _)| partition.isr.len() > 1 && partition.isr.contains(&broker))
 }
 
-/// Turns the list of replicas, so that each has another place. The list then begins with the leader
-/// or, if that is not possible, with another healthy replica.
+/// Rotates the list of replicas, so that each has another place. The list then begins with the
+/// leader or, if that is not possible, with another healthy replica.
 fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
     let mut order = replicas.to_vec();
     order.rotate_left(places_to_turn(replicas, leader, failed));
@@ -366,8 +374,9 @@ fn objection_to_all(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<NoFastFailover> {
-    // The request may have halted the active controller, or the broker that got it, and would halt
-    // the next one too. Each request that a broker holds can also cost replicas.
+    // Send no further request for this broker after one has got no response. That request may have
+    // halted the active controller or the forwarding broker, and a new one would halt the next.
+    // Each request that a broker still holds can also cost replicas.
     let has_no_response = snapshot.has_failover_without_response(broker);
     match policy.act.fast_failover {
         FastFailover::Never => Some(NoFastFailover::SwitchedOff),
@@ -382,19 +391,20 @@ fn objection_to_all(
 
 /// Returns why one partition gets no fast failover.
 ///
-/// The request has no condition, and a broker can deliver it after the plan has expired (decision
-/// 12). If a broker of the first list has left the ISR by then, Kafka begins to remove every
-/// replica that this list lacks. So the list must lack only the failed broker, and
-/// `min.insync.replicas` replicas must remain without it (invariant 8). If the cancel behind the
-/// request fails too, the partition then loses one replica, but no acknowledged record. Decision 4
-/// accepts this risk.
+/// Kafka applies the request unconditionally, and a broker can forward it after the plan has
+/// expired (decision 12). The request's first replica list names the brokers that stay in the ISR.
+/// If one of them has left the ISR by then, Kafka begins to remove every replica that this list
+/// lacks. So the list must lack only the failed broker, and `min.insync.replicas` replicas must
+/// remain without it (invariant 8). If the cancellation that follows the request fails too, the
+/// partition then loses one replica, but no acknowledged record. Decision 4 accepts this risk.
 fn objection_to(
     broker: BrokerId,
     (id, partition, topic): PartitionWithTopic<'_>,
     snapshot: &Snapshot,
 ) -> Option<NoFastFailover> {
-    // A late request needs this broker in the ISR. A second request for the same broker changes
-    // only the order.
+    // An unanswered request that removes another broker can still arrive, and is safe only while
+    // this broker is in the ISR. An unanswered request for this broker is no obstacle: a second one
+    // changes only the order.
     let mut open_requests = snapshot
         .constraints
         .brokers
@@ -448,8 +458,9 @@ fn stays_under_throttle(
 
 /// Returns whether Kafka certainly accepts every list of these replicas.
 ///
-/// If Kafka refused only the lists with the failed broker, it would no longer be a replica. Before
-/// Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
+/// If Kafka accepted the list without the failed broker but refused the lists with it, the broker
+/// would no longer be a replica. So a broker in an unknown state counts as refused: before Kafka
+/// 4.0, brokers do not say whether a missing broker is fenced or unregistered.
 fn kafka_certainly_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
     let are_all_known = replicas.iter().all(|broker| {
         let known = snapshot.metadata.brokers.get(broker);

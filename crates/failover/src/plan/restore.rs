@@ -24,7 +24,8 @@ use tanist_model::kafka::metadata::{Partition, has_same_brokers};
 /// Otherwise, each new reading would give another plan, which needs another review.
 const QUIET_FACTOR: u64 = 3;
 
-/// Less traffic than this is no better. Such a partition may get no record while it is the canary.
+/// All partitions up to this rate are equally good canary partitions. Less traffic is no advantage,
+/// because such a partition may get no record while it is the canary.
 const QUIET_RECORDS_PER_S: u64 = 30;
 
 pub(super) fn restore(
@@ -36,8 +37,10 @@ pub(super) fn restore(
     let (changes, mut waiting) = partition_moves(&origin, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
 
-    // A broker joins its ISRs one by one. If a person's undo left some partitions out, it would look
-    // complete, while these waited for `act.failback_after`. After that time, they follow at once.
+    // Let a person's undo wait until the recovered broker is in all its ISRs, which it joins one by
+    // one. A partial undo would look complete, while the remaining partitions waited for
+    // `act.failback_after`. Once that time has passed, a partial undo is fine, because the
+    // remaining partitions follow at once.
     let recovered = recovered_broker(&origin, snapshot);
     if matches!(origin, Origin::Undo { .. })
         && let Some(broker) = recovered
@@ -87,9 +90,9 @@ pub(super) fn restore(
     })
 }
 
-/// Chooses the partition that a recovered broker leads first. It needs new records, but few: if the
-/// broker is still broken, its next failover deletes those with acks=1.
-/// `None` if all partitions are idle.
+/// Chooses the partition that a recovered broker leads first. The partition must get new records,
+/// but few: if the broker is still broken, its next failover deletes those written with acks=1.
+/// Returns `None` if all partitions are idle.
 fn canary_partition(
     broker: BrokerId,
     changes: &[PartitionMove<'_>],
@@ -112,7 +115,8 @@ fn canary_partition(
         return proposed;
     }
 
-    // A rate of 1 also stands for a record now and then.
+    // Prefer partitions with a rate above 1. A rate of 1 can also mean that a partition gets a
+    // record only now and then.
     if written.iter().any(|(_, rate)| *rate > 1) {
         written.retain(|(_, rate)| *rate > 1);
     }
@@ -148,7 +152,8 @@ fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
     }
 }
 
-/// Returns `None` if the old leader has not been read.
+/// Returns by how many records the new leader lags behind the old one. Returns `None` if the old
+/// leader's offsets have not been read.
 fn lag_of_new_leader(change: &PartitionMove<'_>, snapshot: &Snapshot) -> Option<u64> {
     let missing = snapshot.missing_records_of(&change.id, change.leader?, change.new_leader)?;
     Some(missing.lag_records)
@@ -214,8 +219,8 @@ fn partition_moves<'a>(
     (changes, waiting)
 }
 
-/// Leaves out moves to brokers in maintenance, so that they do not delay the others. If there are
-/// no others, keeps them, and the guard gives the reason for the delay.
+/// Leaves out moves to brokers in maintenance, so that they do not delay the other moves. If only
+/// such moves exist, returns them all, so that the guard holds the plan and gives the reason.
 fn without_maintenance<'a>(
     changes: Vec<PartitionMove<'a>>,
     snapshot: &Snapshot,
@@ -247,7 +252,8 @@ fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
 /// Returns why the replicas of a partition are not ready for `leader`, its original one.
 ///
 /// A failback does not wait for all replicas: one in another region, or on a broker that is gone,
-/// may never be in sync. It needs enough for writes, and a follower whose fetches prove the leader.
+/// may never be in sync. It needs enough in-sync replicas to accept writes, and a follower whose
+/// fetches can show that the leader works.
 fn partition_obstacle(
     id: &PartitionId,
     partition: &Partition,
@@ -281,8 +287,8 @@ fn partition_obstacle(
         .map(RestoreObstacle::ReplicaRefused)
 }
 
-/// Returns why the original leader is not healthy enough to lead again. An undo waits only for
-/// other suspected brokers.
+/// Returns why the original leader is not healthy enough to lead again. A person's undo waits only
+/// if that leader is a suspected broker other than the recovered one.
 ///
 /// The original leader can be another broker than the recovered one. It gets no canary partition,
 /// so it must not be suspected, and must have been healthy for long enough. If it lags in the
@@ -340,7 +346,8 @@ fn restricted(
         .collect()
 }
 
-/// There are no scores, because the original order decides who leads.
+/// Returns the leader choices of a failback or an undo. They have no scores, because the original
+/// replica order decides who leads.
 fn choices(changes: &[PartitionMove<'_>]) -> Vec<LeaderChoice> {
     let leaders: BTreeSet<BrokerId> = changes.iter().map(|change| change.new_leader).collect();
     leaders

@@ -51,7 +51,7 @@ impl<'a> PartitionMove<'a> {
 pub(super) struct StepBuilder {
     steps: Vec<Step>,
     partitions_max: usize,
-    /// Whether the next step waits for a moment.
+    /// Whether the next step waits for a moment, so that the brokers can apply the earlier steps.
     has_head_start: bool,
 }
 
@@ -70,8 +70,9 @@ impl StepBuilder {
         self.has_head_start = true;
     }
 
-    /// Adds a step. Only the first one that asks for a gray failure keeps that precondition: its
-    /// elections end the signs of the failure, which would stop the rest of the plan.
+    /// Adds a step. Only the first step with a `StillFailing` precondition keeps it. The elections
+    /// of that step end the signs of a gray failure, so the same precondition would stop the later
+    /// steps.
     pub(super) fn push(
         &mut self,
         when: StepCondition,

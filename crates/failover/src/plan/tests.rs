@@ -84,7 +84,8 @@ fn partitions_that_the_broker_only_follows_need_its_removal_too() {
 
 #[test]
 fn replica_order_always_changes() {
-    // Otherwise Kafka would ignore the list that contains the failed broker.
+    // The plan must change the replica order. Otherwise, Kafka would ignore the list that contains
+    // the failed broker.
     let orders = "p0..p0 led b1 of 2,3,1 isr 1,2,3 min 2\n\
                   p1..p1 led b1 of 2,1 isr 1,2 min 1\n\
                   p2..p2 led b2 of 2,1 isr 1,2 min 1\n";
@@ -170,7 +171,8 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
         "ReorderAndElect"
     );
 
-    // Here it has never left the ISR, because writes would still be refused.
+    // Here, the broker has never left the ISR. There is no plan, because writes would still be
+    // refused without the broker.
     let needed = Err(NoPlan::BrokerNeeded((0..=5).map(partition).collect()));
     assert_eq!(plan_as(FindingKind::BrokerUnresponsive, "1,2"), needed);
 }
@@ -435,7 +437,8 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
         choices.map(|choice| choice.partitions.len()).sum()
     };
 
-    // b4 is in the failed broker's rack, and still gets its share. Scores are rounded to 5 % of that.
+    // b4 is in the failed broker's rack, and still gets its share of the leaders. Scores are
+    // rounded to 5 % of a share, so the counts can differ by that much.
     assert_eq!([2, 3, 4, 5].map(leads).iter().sum::<usize>(), 10_000);
     assert!(
         [2, 3, 4, 5]

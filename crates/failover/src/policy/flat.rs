@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-/// Lists are values. Empty maps are left out and become the default when the map is read back.
+/// Returns the fields of `value` under dotted keys. A list stays one JSON value. Empty maps are
+/// left out, and become the default when the map is read back.
 pub(super) fn flatten<T: Serialize>(value: &T) -> BTreeMap<String, String> {
     let mut flat = BTreeMap::new();
     match serde_json::to_value(value) {

@@ -5,14 +5,16 @@ use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset}
 use tanist_model::failover::plan::LogEndOffsetsAge;
 use tanist_model::kafka::metadata::Partition;
 
-/// Healthy followers differ by what one fetch brings: this much of the partition's traffic, or a
-/// batch of this many records. A larger batch is under way too rarely to unbalance the leaders, and
-/// is worth keeping. BENCHMARKS.md has the measurement.
+/// The logs of healthy followers differ by what one fetch brings: up to `NOISE_MS` of the
+/// partition's traffic, or a batch of `NOISE_RECORDS_MIN` records. A larger difference counts as
+/// lag, even if it is a single batch. Such a batch is in flight too rarely to unbalance the
+/// leaders, and its records are worth keeping. BENCHMARKS.md has the measurement.
 const NOISE_MS: u64 = 100;
 const NOISE_RECORDS_MIN: u64 = 100;
 
-/// Old log end offsets can be read [`LOG_END_OFFSET_INTERVAL`] apart, and the traffic may have
-/// risen since it was measured. So they must differ by more than this too.
+/// Log end offsets from the regular readings must differ by more than this before a follower counts
+/// as lagging. They can be read [`LOG_END_OFFSET_INTERVAL`] apart, and the traffic may have risen
+/// since it was measured.
 const OLD_NOISE_RECORDS_MIN: u64 = 10_000;
 
 /// What is known about the end of one replica's log.
@@ -31,8 +33,9 @@ impl ReplicaEnds {
         self.fresh.or(self.regular)
     }
 
-    /// Returns the offset that is compared with others of this age. `None` if there is none from
-    /// the partition's present leader epoch, because a log of an older epoch may have diverged.
+    /// Returns this replica's log end offset, for a comparison of fresh or of old offsets, as `age`
+    /// says. Returns `None` if there is none from the partition's present leader epoch, because a
+    /// log of an older epoch may have diverged.
     pub fn offset(&self, age: LogEndOffsetsAge, partition: &Partition) -> Option<u64> {
         let fresh = comparable_offset(self.fresh, partition);
         match age {
@@ -42,7 +45,8 @@ impl ReplicaEnds {
     }
 }
 
-/// An unknown epoch is accepted.
+/// Returns the offset if it is from the partition's present leader epoch, or if its epoch is
+/// unknown.
 fn comparable_offset(end: Option<LogEndOffset>, partition: &Partition) -> Option<u64> {
     let end = end?;
     let is_current = end
@@ -63,11 +67,12 @@ pub fn noise_records(age: LogEndOffsetsAge, records_per_s: u64) -> u64 {
     }
 }
 
-/// Returns which log end offsets of these eligible replicas can be compared.
+/// Returns whether these eligible replicas are compared by their fresh log end offsets, which were
+/// read after the failure, or by the old ones from the regular readings.
 ///
-/// Each must have a fresh one, because a follower would otherwise seem to lag only for its late
-/// response. Fresh ones also expire when the logs have grown since. That happens if the leader
-/// still runs, and the plan waits for an approval.
+/// Fresh offsets are used only if every replica has one. Otherwise, a follower would seem to lag
+/// only because its response is late. They are also not used if the logs have grown since they were
+/// read. That happens if the leader still runs, and the plan waits for an approval.
 pub(super) fn usable_age<'a>(
     eligible: impl Iterator<Item = &'a ReplicaEnds> + Clone,
     partition: &Partition,

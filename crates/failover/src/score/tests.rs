@@ -130,11 +130,11 @@ fn old_log_end_offsets_count_only_for_a_large_lag() {
     for (extra, expected) in [
         ("ends p0..p5 2=1000 3=11000\n", [3, 3]),
         ("ends p0..p5 2=1000 3=11001\n", [0, 6]),
-        // The logs grow by more than this between two readings.
+        // The logs grow by more than this difference between two readings, so it is no sign of lag.
         ("ends p0..p5 2=1000 3=31000\ngrows p0..p5 8000 1\n", [3, 3]),
         // b2 has not responded since the failure.
         ("fresh p0..p5 3=50000\n", [3, 3]),
-        // The leader has written more since both responded.
+        // The leader has written more records since both followers reported their fresh offsets.
         ("fresh p0..p5 2=100 3=500\n", [3, 3]),
     ] {
         assert_eq!(shares(extra), expected, "{extra}");

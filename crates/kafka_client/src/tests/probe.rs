@@ -323,7 +323,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     let mut watch = fakes.probe();
     watch.warm_up(3).await;
 
-    // The first one is unregistered, but its process is still running.
+    // The broker that is removed here counts as unregistered, but its process is still running.
     let running = fakes.addresses.lock().unwrap().pop().unwrap();
     watch
         .until(|observation| matches!(observation.fact, Fact::ClusterMetadata(_)).then_some(()))

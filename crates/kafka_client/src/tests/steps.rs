@@ -90,8 +90,9 @@ async fn apply_with_role_change(
                     continue;
                 }
 
-                // The settings are read beside the metadata, so these two have no fixed order. The
-                // step must go on without them.
+                // The step reads the settings and the metadata at the same time, so these two
+                // requests have no fixed order. Ignore the one for the settings: the step must go
+                // on without a response to it.
                 if request.key == Api::DescribeConfigs.key() {
                     continue;
                 }
@@ -200,8 +201,8 @@ async fn nothing_is_sent_for_an_old_term() {
     );
 }
 
-/// Applies a step that unregisters b2, which treats each connection as `script` says. Returns
-/// whether b1 has received the request, and the result of the step.
+/// Applies a step that unregisters b2. The fake broker b2 handles each connection with `script`.
+/// Returns whether b1 has received the request, and the result of the step.
 async fn unregister<F: Future<Output = ()> + Send + 'static>(
     script: fn(Peer) -> F,
 ) -> (bool, Result<StepStatus, ApplyError>) {

@@ -32,7 +32,7 @@ use tanist_model::change::plan::TopicToCreate;
 pub struct TopicOutcome {
     /// `None` if the broker does not know the topic.
     pub name: Option<String>,
-    /// Zero if the response contains none.
+    /// The ID of the topic. Zero if the response contains none.
     pub id: Uuid,
     pub error: Option<ResponseError>,
     pub message: Option<String>,
@@ -41,11 +41,11 @@ pub struct TopicOutcome {
 /// The owner of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Configured {
-    /// Includes inherited defaults.
+    /// A topic, by its name. Its settings include the defaults that it inherits.
     Topic(String),
-    /// Only this broker itself returns its settings.
+    /// One broker, by its ID. Only that broker itself can return its settings.
     Broker(i32),
-    /// What was set for all brokers while they were running.
+    /// The cluster-wide defaults for brokers, which were set dynamically.
     AllBrokers,
 }
 
@@ -238,7 +238,8 @@ fn creatable(topic: &TopicToCreate) -> CreatableTopic {
             .with_value(Some(StrBytes::from_string(value.clone())))
     });
 
-    // With explicit replicas, Kafka requires -1 for both numbers.
+    // If the request lists the replicas, Kafka requires -1 for the number of partitions and for the
+    // replication factor.
     CreatableTopic::default()
         .with_name(topic_name(topic.name.text()))
         .with_num_partitions(-1)

@@ -17,13 +17,13 @@ pub enum Api {
     SaslAuthenticate,
     /// Brokers, topics, leaders and ISR.
     Metadata,
-    /// The same with eligible leader replicas, in pages (from Kafka 3.8 on).
+    /// Like `Metadata`, but with the eligible leader replicas, and in pages (from Kafka 3.8 on).
     DescribeTopicPartitions,
     DescribeCluster,
     /// The position of every node in the metadata log.
     DescribeQuorum,
     ListOffsets,
-    /// The ends of leader epochs. Only the lab fetches records.
+    /// Tanist uses it only to find where leader epochs end. Only the test lab fetches records.
     Fetch,
     /// The open transactions of a replica.
     DescribeProducers,
@@ -48,8 +48,8 @@ pub enum Api {
     AlterPartitionReassignments,
     IncrementalAlterConfigs,
     UnregisterBroker,
-    // Only the lab can encode the following requests. They are listed so that its connections check
-    // the access mode and versions too.
+    // Only the test lab sends the following requests. They are listed here so that its connections
+    // also check the access mode and the versions.
     Produce,
     DeleteTopics,
     /// Sets the password of a user.
@@ -87,44 +87,46 @@ impl fmt::Display for Versions {
 }
 
 impl Api {
-    /// Returns Kafka's number, the supported versions, and whether the request changes Kafka.
+    /// Returns the API key, the lowest and the highest version that Tanist supports, and whether
+    /// the request changes Kafka.
     ///
     /// Each range begins with a version that Kafka 3.7 supports, and ends where newer versions
     /// contain nothing that Tanist needs.
     fn row(self) -> (i16, i16, i16, Touch) {
         match self {
             Self::Produce => (0, 9, 9, Touch::Changes),
-            // 12 added the ends of epochs, 13 topic IDs, which the metadata log requires.
+            // Version 12 added the ends of epochs. Version 13 added topic IDs, which fetches from
+            // the metadata log require.
             Self::Fetch => (1, 13, 13, Touch::Looks),
             Self::ListOffsets => (2, 7, 7, Touch::Looks),
             Self::Metadata => (3, 12, 12, Touch::Looks),
-            // 1 introduced `SaslAuthenticate`.
+            // Version 1 introduced `SaslAuthenticate`.
             Self::SaslHandshake => (17, 1, 1, Touch::Looks),
             Self::ApiVersions => (18, 0, 3, Touch::Looks),
-            // 8 responds for several groups at once.
+            // Version 8 can ask about several groups at once.
             Self::OffsetFetch => (9, 8, 8, Touch::Looks),
             Self::DescribeGroups => (15, 5, 5, Touch::Looks),
-            // 4 added the state, 5 (Kafka 3.8) the protocol.
+            // Version 4 added the group's state, and version 5 (Kafka 3.8) its protocol.
             Self::ListGroups => (16, 4, 5, Touch::Looks),
             Self::CreateTopics => (19, 7, 7, Touch::Changes),
             Self::DeleteTopics => (20, 6, 6, Touch::Changes),
             Self::OffsetForLeaderEpoch => (23, 4, 4, Touch::Looks),
             Self::DescribeAcls => (29, 3, 3, Touch::Looks),
             Self::DescribeConfigs => (32, 4, 4, Touch::Looks),
-            // 5 (Kafka 4.3) shows cordoned directories.
+            // Version 5 (Kafka 4.3) shows cordoned directories.
             Self::DescribeLogDirs => (35, 4, 5, Touch::Looks),
             Self::CreatePartitions => (37, 3, 3, Touch::Changes),
-            // 1 limits the session.
+            // Version 1 added the lifetime of the session.
             Self::SaslAuthenticate => (36, 2, 2, Touch::Looks),
             Self::ElectLeaders => (43, 2, 2, Touch::Changes),
             Self::IncrementalAlterConfigs => (44, 1, 1, Touch::Changes),
-            // 1 (Kafka 4.1) can forbid changes of the replication factor.
+            // Version 1 (Kafka 4.1) can forbid changes of the replication factor.
             Self::AlterPartitionReassignments => (45, 0, 1, Touch::Changes),
             Self::ListPartitionReassignments => (46, 0, 0, Touch::Looks),
             Self::AlterUserScramCredentials => (51, 0, 0, Touch::Changes),
-            // 1 added fetch times, 2 the addresses of controllers.
+            // Version 1 added fetch times, and version 2 the addresses of controllers.
             Self::DescribeQuorum => (55, 1, 2, Touch::Looks),
-            // 1 added controllers, 2 (Kafka 4.0) fenced brokers.
+            // Version 1 added controllers, and version 2 (Kafka 4.0) fenced brokers.
             Self::DescribeCluster => (60, 1, 2, Touch::Looks),
             Self::DescribeProducers => (61, 0, 0, Touch::Looks),
             Self::BrokerHeartbeat => (63, 0, 0, Touch::Changes),

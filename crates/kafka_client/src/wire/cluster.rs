@@ -17,7 +17,7 @@ use super::{Api, Connection, Endpoint, Response, ResponseError, WireError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterView {
     pub cluster_id: String,
-    /// A random broker, despite its name in the protocol.
+    /// The field `ControllerId` of the response. Despite its name, it holds a random broker.
     pub controller: Option<i32>,
     pub nodes: Vec<RegisteredBroker>,
     /// Whether `nodes` contains fenced brokers (from Kafka 4.0 on).
@@ -62,8 +62,8 @@ impl Allowed {
         )
     }
 
-    /// Returns whether the operation is allowed. Without the permission `Describe`, Kafka reports
-    /// that none is.
+    /// Returns whether the operation is allowed. If the caller lacks the permission `Describe`,
+    /// Kafka reports no operation as allowed.
     pub fn may(self, operation: Operation) -> bool {
         self.0 & operation.bit() != 0
     }
@@ -103,7 +103,8 @@ impl Connection {
             .await
     }
 
-    /// Reads the permissions of this connection without testing them.
+    /// Asks Kafka which operations on the cluster this connection's user may perform, without
+    /// trying them.
     pub async fn allowed(&self, within: Duration) -> Result<Response<Allowed>, WireError> {
         let request =
             DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);

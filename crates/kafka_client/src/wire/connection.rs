@@ -23,8 +23,8 @@ use super::{
 use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_platform::clock;
 
-/// Number of requests that may wait. Kafka serves one request per connection at a time, so if more
-/// are waiting, the node hangs.
+/// The most requests that may wait in the queue of one connection. Kafka serves one request per
+/// connection at a time, so a longer queue means that the broker hangs.
 const WAITING_MAX: usize = 64;
 
 /// How a [`Connection`] authenticates, what it may send, and which limits it keeps.
@@ -34,8 +34,8 @@ pub struct Options {
     pub access_mode: AccessMode,
     /// Time limit for connecting, and again for authenticating and for negotiating versions.
     pub connect_within: Duration,
-    /// In bytes. A longer response closes the connection. The metadata of 10,000 partitions has
-    /// about 1 MB.
+    /// The largest response, in bytes. A longer one closes the connection. The metadata of 10,000
+    /// partitions has about 1 MB.
     pub frame_bytes_max: usize,
     /// The client ID in the brokers' logs and quotas.
     pub client_id: Arc<str>,
@@ -79,7 +79,8 @@ impl<T> Response<T> {
         }
     }
 
-    /// Adds the times of a further request for the same data, and returns its body.
+    /// Adds the round trip and the throttle time of `next`, a follow-up response for the same data,
+    /// to this response. Returns the body of `next`.
     pub(super) fn add_times<U>(&mut self, next: Response<U>) -> U {
         self.round_trip = self.round_trip.saturating_add(next.round_trip);
         self.throttled_for = self.throttled_for.max(next.throttled_for);
@@ -292,7 +293,8 @@ impl Connection {
     ) -> Result<Response<Features>, WireError> {
         let mut request = ApiVersionsRequest::default();
         if version >= 3 {
-            // The broker refuses empty names. They appear in its metrics.
+            // Send a software name and version, because the broker refuses empty ones. They appear
+            // in its metrics.
             request = request
                 .with_client_software_name(StrBytes::from_static_str("tanist"))
                 .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
@@ -321,7 +323,8 @@ impl Connection {
         decode: Decoder<T>,
         within: Duration,
     ) -> Result<Response<T>, WireError> {
-        // Reads never stop, so only changes are logged by default.
+        // Tanist reads from Kafka all the time, so only the requests that change Kafka are logged
+        // by default.
         let span = match api.touch() {
             Touch::Changes => tracing::info_span!("kafka_request", %api, peer = %self.peer),
             Touch::Looks => tracing::debug_span!("kafka_request", %api, peer = %self.peer),
@@ -508,7 +511,8 @@ fn closed_early(peer: &Endpoint, security: &Security, why: CloseReason) -> WireE
     }
 }
 
-/// Encodes a request with its header and its length. Errors: what cannot be encoded.
+/// Encodes a request with its header and its length. Fails if the request cannot be encoded in this
+/// version, or is too long for a frame.
 pub(super) fn encode_frame(
     api: Api,
     version: i16,

@@ -147,8 +147,8 @@ fn permissions_are_decoded_from_kafkas_bits() {
             describe_only.may(operation),
             operation == Operation::Describe
         );
-        // The first value means that the broker was not asked, the second that the caller may not
-        // describe the cluster.
+        // Kafka returns `i32::MIN` if the request did not ask for the permissions, and 0 if the
+        // caller may not describe the cluster.
         assert!(!allowed(i32::MIN).may(operation) && !allowed(0).may(operation));
     }
 }

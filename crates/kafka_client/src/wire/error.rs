@@ -14,16 +14,16 @@ pub enum WireError {
     /// Nothing was sent. Retry, with this or another node.
     #[error("cannot reach {peer}: {why}; nothing was sent")]
     Unreachable { peer: Endpoint, why: Obstacle },
-    /// The node accepted the connection and closed it before the first response. This says nothing
-    /// about its health.
+    /// The broker accepted the connection, and closed it before the first response. This says
+    /// nothing about the broker's health.
     #[error(
         "{peer} accepted the connection and closed it before the first response ({why}): check its \
          connection limits, any proxy in front of it, and whether kafka.brokers_security.protocol \
          is the protocol of the listener"
     )]
     ClosedEarly { peer: Endpoint, why: CloseReason },
-    /// This node could not authenticate. This says nothing about the node's health, and a retry
-    /// rarely helps.
+    /// Tanist could not authenticate to the broker. This says nothing about the broker's health,
+    /// and a retry rarely helps.
     #[error("cannot authenticate to {peer}: {error}")]
     AuthenticationFailed {
         peer: Endpoint,
@@ -45,7 +45,8 @@ pub enum WireError {
         sent: Sent,
         reason: CloseReason,
     },
-    /// There is no common version. Use another request, or another listener.
+    /// Tanist and the broker support no common version of the request. Use another request, or
+    /// another listener.
     #[error(
         "{peer} does not support {api} in versions {ours}; it supports {}",
         theirs.map_or_else(|| "none".to_owned(), |versions| versions.to_string())
@@ -167,8 +168,8 @@ pub enum CloseReason {
     /// The node sent invalid data, so Tanist closed the connection.
     #[error("{0}")]
     Violation(Malformed),
-    /// The session ended, and this node could not reauthenticate. This says nothing about the
-    /// node's health.
+    /// The SASL session ended, and Tanist could not reauthenticate. This says nothing about the
+    /// broker's health.
     #[error("{}", .0.name())]
     AuthenticationFailed(AuthenticationFailure),
     /// Tanist closed the connection.
@@ -183,7 +184,8 @@ impl CloseReason {
         }
         match error.kind() {
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Self::Reset,
-            // A killed process does not end its TLS connections properly.
+            // Treat this like a normal close: a killed process does not end its TLS connections
+            // properly.
             ErrorKind::UnexpectedEof => Self::Finished,
             kind => Self::Network(kind),
         }

@@ -37,7 +37,8 @@ impl Connection {
     ) -> Result<Response<Vec<ReplicaEpochEnd>>, WireError> {
         let mut by_topic: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, epoch) in epochs {
-            // Every epoch ends before this offset, so Kafka returns that end instead of records.
+            // Ask for the highest possible offset. Every epoch ends before it, so Kafka returns the
+            // end of the epoch instead of records.
             by_topic.entry(partition.topic).or_default().push(
                 FetchPartition::default()
                     .with_partition(partition.number)
@@ -109,8 +110,9 @@ pub(super) fn decode_epoch_ends(
     })
 }
 
-/// Returns `None` if the partition has neither an error nor both offsets. A broker that has become
-/// the leader can respond in this way, to send consumers to another replica (KIP-392).
+/// Decodes one partition of a `Fetch` response. Returns `None` if it has no error, but lacks the
+/// end of the epoch or the high watermark. A broker that has become the leader can respond like
+/// that, to send consumers to another replica (KIP-392).
 fn epoch_end(reader: &mut Reader, topic: TopicId) -> Result<Option<ReplicaEpochEnd>, Malformed> {
     let number = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);

@@ -27,12 +27,13 @@ pub struct ListedGroup {
 /// How the consumers of a group get their partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupProtocol {
-    /// Its consumers assign partitions themselves, so it has never had members.
+    /// The group's consumers assign their partitions themselves, so the group has never had
+    /// members.
     None,
     Classic,
-    /// KIP-848.
+    /// The consumer protocol of KIP-848.
     Consumer,
-    /// KIP-1071.
+    /// The Kafka Streams protocol of KIP-1071.
     Streams,
     Unwatched(UnwatchedGroup),
 }
@@ -231,7 +232,8 @@ pub(super) fn decode_classic_members(
             let _subscription = r.nullable_bytes()?;
             let assignment = r.nullable_bytes()?;
             r.tags()?;
-            // A client has written these bytes, and they are empty during a rebalance.
+            // Treat an assignment that cannot be parsed as empty. A client has written these bytes,
+            // and they are empty during a rebalance.
             let partitions = assignment
                 .and_then(|bytes| classic_assignment(bytes).ok())
                 .unwrap_or_default();
@@ -306,7 +308,8 @@ fn assignment(reader: &mut Reader) -> Result<Vec<TopicPartition>, Malformed> {
     Ok(topics.into_iter().flatten().collect())
 }
 
-/// Refuses names that Kafka does not allow, because each partition gets a copy of the name.
+/// Refuses a topic name that is longer than Kafka allows. Each partition gets a copy of the name,
+/// so a long one could use much memory.
 fn topic(name: String, reader: &Reader) -> Result<String, Malformed> {
     if name.len() < 250 {
         Ok(name)
@@ -315,7 +318,8 @@ fn topic(name: String, reader: &Reader) -> Result<String, Malformed> {
     }
 }
 
-/// Cuts the names, because clients choose them. Java writes a slash before an address.
+/// Builds a group member. Truncates its ID and name, because clients can choose any length. Removes
+/// the slash that Java writes before an address.
 fn member(id: String, name: String, host: &str) -> Member {
     let [id, name] = [id, name].map(|text| text.chars().take(250).collect());
     Member {

@@ -26,10 +26,12 @@ const CORRELATION_BYTES: usize = 4;
 /// The buffer size for one read. Memory grows with the received bytes, not with the length field.
 const READ_BYTES: usize = 64 * 1024;
 
-/// The first bytes of a TLS alert. As the length of a response, they would mean 350 MB.
+/// The first bytes of a TLS alert, which a TLS listener sends to a client without TLS. They cannot
+/// be confused with the length of a response, which would be 350 MB.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
-/// Whether a request was sent. The caller uses this after a timeout.
+/// Tracks whether the connection has begun to send a request. After a timeout, it tells the caller
+/// whether the request may have reached Kafka.
 #[derive(Debug, Default)]
 pub(super) struct Ticket(AtomicU8);
 
@@ -242,8 +244,8 @@ impl Link {
 
     /// Returns why the node has closed the connection.
     ///
-    /// Without authentication, a listener with SASL responds to `ApiVersions` once and closes the
-    /// connection at the next request.
+    /// If a client does not authenticate, a SASL listener responds to `ApiVersions` once, and
+    /// closes the connection at the next request. That pattern is reported as `SaslRequired`.
     fn finished(&self) -> CloseReason {
         if self.responses == 1 && !self.in_flight.is_empty() && self.authenticator.may_be_missing()
         {
@@ -340,9 +342,9 @@ impl Link {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Written {
-    /// The stream has taken this many bytes and may hold them back.
+    /// The stream has accepted this many bytes, but may still buffer them.
     Bytes(usize),
-    /// The stream holds back nothing.
+    /// The stream is flushed, and buffers nothing.
     All,
 }
 

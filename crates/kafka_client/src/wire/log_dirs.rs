@@ -46,10 +46,10 @@ impl Connection {
             .await
     }
 
-    /// Returns those of the partitions whose topics this user may not describe.
+    /// Returns the entries of `partitions` whose topics an ACL hides from this user.
     ///
-    /// A list of all topics leaves them out silently, as it does with a topic that was just created
-    /// or deleted. Only a request with their names tells the two apart.
+    /// A list of all topics silently leaves out hidden topics, but also topics that were just
+    /// created or deleted. Only a request that names the topics tells these cases apart.
     pub async fn hidden_among(
         &self,
         mut partitions: NamedPartitions,
@@ -87,8 +87,8 @@ impl LogDir {
     }
 }
 
-/// The request has the same format in versions 2 to 5, but `kafka-protocol` only knows versions up
-/// to 4.
+/// A `DescribeLogDirs` request for all topics. It is encoded in version 4 at most, because
+/// `kafka-protocol` knows no newer one. Versions 2 to 5 have the same format.
 struct EveryTopic;
 
 const NEWEST_KNOWN_VERSION: i16 = 4;

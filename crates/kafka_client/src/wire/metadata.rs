@@ -66,7 +66,7 @@ pub struct PartitionView {
     pub leader_epoch: Option<i32>,
     /// The preferred leader comes first.
     pub replicas: Vec<i32>,
-    /// The last known ISR, if there is no leader.
+    /// The in-sync replicas. If the partition has no leader, this is the last known ISR.
     pub isr: Vec<i32>,
     /// Replicas outside the ISR that can become leader without data loss. Only
     /// `DescribeTopicPartitions` lists them.
@@ -100,7 +100,8 @@ impl Connection {
         }
     }
 
-    /// Reads what the caller may do with a topic, without testing it.
+    /// Asks Kafka which operations on a topic this connection's user may perform, without trying
+    /// them.
     pub async fn allowed_on_topic(
         &self,
         topic: &str,
@@ -138,7 +139,7 @@ pub(super) fn decode(
     Ok(Decoded::of(throttle_ms, metadata))
 }
 
-/// Returns the operations on the first topic.
+/// Decodes a `Metadata` response, and returns the operations that are allowed on its first topic.
 fn decode_allowed(reader: &mut Reader, _version: i16) -> Result<Decoded<Allowed>, Malformed> {
     let (throttle_ms, _, allowed) = read(reader)?;
     Ok(Decoded::of(

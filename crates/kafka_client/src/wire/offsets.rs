@@ -30,8 +30,8 @@ pub enum LogPoint {
     },
 }
 
-/// An offset, with the timestamp of its record for [`LogPoint::Time`]. `None` if all records are
-/// older than that time.
+/// A partition with the offset that was looked up, and for [`LogPoint::Time`] also the timestamp of
+/// the record there. `None` if all records are older than the requested time.
 pub type FoundRecord = (TopicPartition, Option<(Offset, u64)>);
 
 /// Which end of a partition a broker is asked for.

@@ -34,9 +34,11 @@ pub struct QuorumReplica {
     pub id: i32,
     /// The first offset that the node does not have.
     pub log_end_offset: Option<i64>,
-    /// In milliseconds on the active controller's clock. Compare it only within the same response.
+    /// When the node last fetched, in milliseconds on the active controller's clock. Compare it
+    /// only within the same response.
     pub last_fetch_ms: Option<i64>,
-    /// As `last_fetch_ms`.
+    /// When the node last had caught up, in milliseconds on the active controller's clock. Compare
+    /// it only within the same response.
     pub last_caught_up_ms: Option<i64>,
 }
 

@@ -173,7 +173,7 @@ impl Reader {
         self.array(4, Self::i32)
     }
 
-    /// Returns an empty list for null.
+    /// Reads a nullable array of 32-bit IDs. Null becomes an empty list.
     pub fn nullable_node_ids(&mut self) -> Result<Vec<i32>, Malformed> {
         Ok(self.nullable_array(4, Self::i32)?.unwrap_or_default())
     }

@@ -1,9 +1,9 @@
 //! Reassignments and elections: `AlterPartitionReassignments`, `ListPartitionReassignments`,
 //! `ElectLeaders`.
 //!
-//! Kafka does not compare the expected state, so the caller must read it before and after the
-//! request. An outcome without an error means that Kafka has written a record, not that the
-//! intended replica leads.
+//! These requests cannot be made conditional on the present state, so the caller must read the
+//! state before and after them. An outcome without an error means that Kafka has written a metadata
+//! record, not that the intended replica leads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -166,7 +166,8 @@ impl Connection {
     }
 }
 
-/// Converts a time limit for Kafka, so that the controller stops when the caller does.
+/// Converts the caller's time limit to the milliseconds of a request's timeout field, so that
+/// Kafka's controller gives up when the caller does.
 pub fn millis(within: Duration) -> i32 {
     i32::try_from(within.as_millis()).unwrap_or(i32::MAX)
 }
@@ -213,7 +214,8 @@ pub(super) fn decode_elect(
     })
 }
 
-/// Decodes the outcomes, which have the same format in both responses.
+/// Decodes the outcome for each partition. The responses to `AlterPartitionReassignments` and
+/// `ElectLeaders` have the same format for them.
 fn outcomes(reader: &mut Reader) -> Result<Vec<PartitionOutcome>, Malformed> {
     let topics = reader.array(3, |r| {
         let topic = r.string()?;

@@ -285,8 +285,8 @@ fn dirs() -> DescribeLogDirsResponse {
     ])
 }
 
-/// `kafka-protocol` only knows versions up to 4. Version 5 has an additional byte after the free
-/// space.
+/// Returns a `DescribeLogDirs` response of version 5, with a cordoned directory. `kafka-protocol`
+/// only knows versions up to 4, so the additional byte after the free space is inserted by hand.
 fn cordoned() -> Sample {
     let Sample { api, bytes, .. } = sample(Api::DescribeLogDirs, 4, &dirs());
     let mut bytes = bytes.to_vec();

@@ -27,21 +27,23 @@ use super::security::{AuthenticationError, Credentials, SaslOptions};
 use super::{Api, CloseReason, Endpoint, ResponseError, SECTION, Security};
 use tanist_model::kafka::authentication::{AuthenticationFailure, SaslMechanism};
 
-/// Kafka's Java client reserves the highest correlation IDs for SASL, too. Ordinary requests
-/// never reach them.
+/// The correlation ID of SASL requests. Ordinary requests never reach it. Kafka's Java client also
+/// reserves the highest IDs for SASL.
 const CORRELATION: i32 = i32::MAX;
 
-/// Kafka allows 4,096 to 16,384 iterations. A fake broker could ask for billions.
+/// The numbers of SCRAM iterations that Tanist accepts. Kafka allows 4,096 to 16,384, but a fake
+/// broker could ask for billions.
 const ITERATIONS_MIN: u32 = 4_096;
 const ITERATIONS_MAX: u32 = 100_000;
 
-/// Limits texts that the broker sends.
+/// The broker's reason for refusing an authentication is truncated to this many characters.
 const REASON_CHARS_MAX: usize = 300;
 
-/// Kafka accepts one authentication per second on a connection.
+/// The shortest time until a connection reauthenticates. Kafka accepts only one authentication per
+/// second on a connection.
 const SESSION_MIN: Duration = Duration::from_millis(1_100);
 
-/// Who authenticates, and where.
+/// Authenticates one connection with SASL. It holds the credentials and the broker's address.
 #[derive(Debug, Clone)]
 pub(super) struct SaslAuthenticator {
     security: Security,
@@ -90,7 +92,8 @@ impl SaslAuthenticator {
         self.security.may_lack_sasl()
     }
 
-    /// Remembers that the node has responded to more than the first request of a connection.
+    /// Remembers that the broker has responded to a second request on a connection. A listener that
+    /// requires SASL would not do that without authentication.
     pub(super) fn record_service(&self) {
         self.security.record_service();
     }
@@ -159,8 +162,9 @@ impl SaslAuthenticator {
         Ok(lifetime.map(renewal_delay))
     }
 
-    /// Ends an authentication whose token was refused. The broker gives the reason, and the error
-    /// code only after one more message.
+    /// Finishes an OAUTHBEARER authentication whose token was refused, and returns the error. The
+    /// broker first sends only the reason. It sends the error code after one more message from the
+    /// client.
     async fn refused_token(
         &self,
         link: &mut Link,
@@ -212,8 +216,8 @@ impl SaslAuthenticator {
     }
 }
 
-/// Returns a random time between 85 and 95 % of the session, like Kafka's Java client. So not all
-/// connections reauthenticate at the same moment.
+/// Returns after which time to reauthenticate: a random 85 to 95 % of the session, as in Kafka's
+/// Java client. The randomness keeps the connections from all reauthenticating at once.
 fn renewal_delay(session: Duration) -> Duration {
     let percent = u32::try_from(uuid::Uuid::new_v4().as_u128() % 11)
         .unwrap_or_default()
@@ -328,14 +332,15 @@ fn sasl_error(error: &SessionError) -> AuthenticationError {
     }
 }
 
-/// The result of PBKDF2, which takes some milliseconds.
+/// A SCRAM password after PBKDF2, with its salt and iterations. It is cached, because PBKDF2 takes
+/// some milliseconds.
 pub(super) struct SaltedPassword {
     salt: Vec<u8>,
     iterations: u32,
     value: Vec<u8>,
 }
 
-/// Responds to the questions of the SASL mechanisms.
+/// Gives the SASL library the user name, the password or the token when a mechanism asks for them.
 struct UserCallback {
     sasl: SaslOptions,
     credentials: Arc<Credentials>,

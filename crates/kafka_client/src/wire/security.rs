@@ -26,8 +26,8 @@ use tanist_model::kafka::authentication::{
 };
 use tanist_platform::clock;
 
-/// How often the files are compared with what is in use. Kubernetes replaces whole directories by
-/// links, which a watch on a file would miss.
+/// How often the certificate and password files are checked for changes. They are polled, because
+/// Kubernetes swaps whole directories through symbolic links, which a file watch would miss.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// After a refused authentication, the files are read again, but not more often than this.
 const FILE_CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -73,10 +73,10 @@ pub enum HostNameCheck {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaslOptions {
     pub mechanism: SaslMechanism,
-    /// For OAUTHBEARER the client ID.
+    /// The user name. For OAUTHBEARER, this is the client ID.
     pub user: String,
-    /// For OAUTHBEARER the secret of the client. Without `token`, the file contains the token
-    /// itself.
+    /// The file with the password. For OAUTHBEARER, it contains the client's secret, or the token
+    /// itself if `token` is `None`.
     pub password_file: PathBuf,
     /// Where to fetch tokens for OAUTHBEARER.
     pub token: Option<TokenOptions>,
@@ -112,8 +112,8 @@ impl AuthenticationError {
     }
 }
 
-/// Replaces the names of settings in a message with those that a person without a settings file has
-/// written.
+/// Rewrites the names of settings in an error message. A person who runs Tanist without a settings
+/// file has given these values under other names.
 pub type Reword = Arc<dyn Fn(&str) -> String + Send + Sync>;
 
 /// How connections to the brokers are secured. Clones share all files and failures.
@@ -140,7 +140,7 @@ struct TokenState {
 
 #[derive(Default)]
 struct State {
-    /// From the last files that were usable.
+    /// The credentials from the last certificate and password files that were usable.
     credentials: Option<Arc<Credentials>>,
     /// Why the current files cannot be used.
     file_error: Option<AuthenticationError>,
@@ -156,11 +156,12 @@ struct FailedAuthentication {
     retry_after: Duration,
 }
 
-/// What the files contain.
+/// The credentials from the certificate and password files.
 pub(super) struct Credentials {
     pub(super) tls: Option<TlsConnector>,
     pub(super) password: Option<SecretSlice<u8>>,
-    /// SCRAM's result of a slow calculation. All brokers use the same salt.
+    /// SCRAM's salted password, cached because it is slow to calculate. All brokers use the same
+    /// salt.
     pub(super) salted_password: Mutex<Option<SaltedPassword>>,
     /// For each file with certificates, when the first one expires.
     certificate_expiry: Vec<CertificateExpiry>,
@@ -206,7 +207,7 @@ impl SecurityOptions {
 
 /// Returns the contents of a file.
 ///
-/// `key` is the name of the setting in the section.
+/// `key` is the setting that names the file, without its section. It appears in the error message.
 pub(super) fn file_content<'a>(
     files: &'a FileContents,
     key: &str,
@@ -311,7 +312,8 @@ impl Security {
         Self::with_reword(options, Arc::new(str::to_owned))
     }
 
-    /// The same, with other names in the log and in [`Self::problems`].
+    /// Like `new`, but `reword` rewrites the names of settings in the log and in
+    /// [`Self::problems`].
     pub fn with_reword(options: SecurityOptions, reword: Reword) -> Self {
         let check_files_now = Arc::new(Notify::new());
         let fetch_token_now = Arc::new(Notify::new());
@@ -409,8 +411,8 @@ impl Security {
         }
     }
 
-    /// Returns what to do if the settings name no SASL authentication, but the listener requires
-    /// it.
+    /// Returns the error for a listener that requires SASL while the settings name none. Its text
+    /// says what to change.
     pub(super) fn missing_sasl(&self) -> Option<AuthenticationError> {
         self.options()?;
         let text = format!(
@@ -436,8 +438,9 @@ impl Security {
     pub(super) fn record_authentication(&self, peer: &Endpoint) {
         let Some(shared) = &self.0 else { return };
         let mut state = shared.state();
-        // Without authentication, a connection opens, but the listener closes it at the first
-        // request.
+        // Clear the broker's last failure, unless it was `SaslRequired`. Opening a connection does
+        // not disprove that one: without authentication, the connection opens, and the listener
+        // closes it at the first request.
         if state
             .failed_authentications
             .get(peer)
@@ -633,7 +636,7 @@ impl Shared {
                 }
                 state.credentials = Some(Arc::new(credentials));
                 state.file_error = None;
-                // The new files may solve the problem.
+                // The new files may fix the failed authentications, so allow new attempts at once.
                 state.failed_authentications.clear();
             }
             Err(error) => {
@@ -649,14 +652,14 @@ impl Shared {
 async fn keep_files_current(shared: Weak<Shared>, check_files_now: Arc<Notify>) {
     loop {
         tokio::time::sleep(FILE_CHECK_INTERVAL_MIN).await;
-        // Both results mean the same.
+        // Ignore the result: the files are read both after the timeout and after a notification.
         let _ = tokio::time::timeout(FILE_CHECK_INTERVAL, check_files_now.notified()).await;
         let Some(shared) = shared.upgrade() else {
             return;
         };
         let read =
             tokio::task::spawn_blocking(move || shared.use_files(&read_files(&shared.options)));
-        // It fails only if the runtime is shutting down.
+        // Ignore the result: the task fails only if the runtime is shutting down.
         let _ = read.await;
     }
 }
@@ -699,7 +702,8 @@ async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) 
         };
 
         drop(shared);
-        // A refused authentication may mean that the token or the secret is no longer valid.
+        // Fetch the next token early if an authentication fails, because the token or the secret
+        // may no longer be valid.
         let _ = tokio::time::timeout(delay, fetch_token_now.notified()).await;
         tokio::time::sleep(FETCH_RETRY_AFTER).await;
     }

@@ -253,7 +253,7 @@ async fn certificates_that_java_accepts_are_accepted() {
         .await
         .unwrap();
 
-    // Without the check of the host name, the authority still counts.
+    // Even if the host name is not checked, the certificate must be signed by a trusted authority.
     let other = Authority::new();
     let foreign = security(
         Some(TlsOptions {

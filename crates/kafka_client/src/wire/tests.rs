@@ -553,7 +553,8 @@ async fn epoch_ends_are_fetched_beyond_all_records() {
         ]
     );
 
-    // With the ID of a broker, a leader would take the request for the progress of that follower.
+    // The request must not carry a broker's ID. A leader would mistake it for a fetch of that
+    // follower, and record its progress.
     let request = requests.recv().await.unwrap();
     assert_eq!(request.replica_id.0, -1);
     assert_eq!(request.session_epoch, -1);
@@ -607,7 +608,8 @@ async fn unclean_election_covers_only_named_partitions() {
     assert_eq!(request.election_type, 1);
     assert_eq!(request.topic_partitions.unwrap()[0].partitions, [4]);
 
-    // Kafka takes null for all partitions of the cluster.
+    // An empty list must not be sent as null, which Kafka takes to mean all partitions of the
+    // cluster.
     connection.elect(unclean, &[], LONG).await.unwrap();
     let request = requests.recv().await.unwrap();
     assert_eq!(request.topic_partitions, Some(Vec::new()));

@@ -1,8 +1,8 @@
 //! TLS connections to Kafka.
 //!
-//! Three differences from rustls' own checks follow Java, because the brokers' certificates were
-//! made for Java clients: a certificate that is itself in the trust file is accepted, the check of
-//! the host name can be switched off, and TLS 1.2 is allowed.
+//! The brokers' certificates were made for Java clients, so Tanist differs from rustls' own checks
+//! in three ways, as Java does. A certificate that is itself in the trust file is accepted, the
+//! check of the host name can be switched off, and TLS 1.2 is allowed.
 
 use std::io;
 use std::path::Path;
@@ -237,7 +237,7 @@ fn refuses_certificate(alert: AlertDescription) -> bool {
     )
 }
 
-/// Returns what to do if the listener refuses this node's certificate.
+/// Returns the error for a listener that refuses this node's certificate. Its text says what to do.
 pub(super) fn refused_certificate(options: &SecurityOptions) -> AuthenticationError {
     let own = options
         .tls
@@ -258,7 +258,8 @@ pub(super) fn refused_certificate(options: &SecurityOptions) -> AuthenticationEr
     AuthenticationError::new(AuthenticationFailure::ClientCertificateRefused, text)
 }
 
-/// Returns what to do if the settings name no TLS, but the listener requires it.
+/// Returns the error for a listener that requires TLS while the settings name none. Its text says
+/// what to change.
 pub(super) fn required(options: &SecurityOptions) -> AuthenticationError {
     let protocol = if options.sasl.is_some() {
         "SASL_SSL"
@@ -405,8 +406,8 @@ impl ServerCertVerifier for ListenerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if self.trusted.contains(end_entity) {
-            // Like Java. WebPKI would refuse a self-signed certificate that is marked as an
-            // authority.
+            // Accept a certificate that is itself in the trust file, as Java does. WebPKI would
+            // refuse it if it is self-signed and marked as an authority.
             return match self.host_name_check {
                 HostNameCheck::On => {
                     verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)
@@ -423,12 +424,13 @@ impl ServerCertVerifier for ListenerVerifier {
             ocsp_response,
             now,
         ) {
-            // The name is checked last, so everything else is in order.
+            // WebPKI checks the host name last, so this error means that all other checks have
+            // passed.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if self.host_name_check == HostNameCheck::Off => Ok(ServerCertVerified::assertion()),
-            // WebPKI has a different error for a self-signed certificate that is marked as an
-            // authority.
+            // WebPKI returns `Other` for a self-signed certificate that is marked as an authority.
+            // Report it as an unknown issuer, like other self-signed certificates.
             Err(Error::InvalidCertificate(CertificateError::Other(_)))
                 if is_self_signed(end_entity) =>
             {

@@ -17,9 +17,9 @@ use tanist_model::kafka::authentication::AuthenticationFailure;
 use tanist_platform::clock;
 use tanist_platform::http_client::{http_client, read_body, root_cause};
 
-/// Limits one request to the identity provider.
+/// The time limit for one request to the identity provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Tokens have a few KB.
+/// The largest response that is read from the identity provider. Tokens have only a few KB.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 /// Used if the identity provider does not say how long a token is valid.
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(300);
@@ -31,7 +31,8 @@ const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// The pause after the first failed request. It doubles with each further failure.
 pub(super) const FETCH_RETRY_AFTER: Duration = Duration::from_millis(100);
 pub(super) const FETCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
-/// The pause after a refusal, which will probably not change by itself.
+/// The pause before the next token request after the identity provider has refused one. A refusal
+/// will probably not end by itself.
 const REFUSED_RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// How to ask an identity provider for tokens. The client ID and its secret are the user and the
@@ -59,7 +60,7 @@ pub enum ClientEncoding {
 pub(super) struct Token {
     pub(super) value: SecretString,
     pub(super) expires_at: Instant,
-    /// When to fetch the next one.
+    /// After which time to fetch the next token.
     pub(super) refresh_after: Duration,
 }
 
@@ -93,7 +94,7 @@ pub(super) async fn fetch(
         retry_after: None,
     };
     let unreachable = |error: reqwest::Error| {
-        // The URL is in the message already.
+        // Leave the URL out of the error, because the message below names it already.
         let reason = root_cause(&error.without_url());
         let url = &options.url;
         soon(format!(
@@ -135,7 +136,7 @@ pub(super) async fn fetch(
         .expires_in
         .map_or(LIFETIME_DEFAULT, Duration::from_secs);
 
-    // The limit prevents an overflow.
+    // Limit the lifetime to ten years, so that the addition cannot overflow.
     let expires_at = asked_at + lifetime.min(Duration::from_secs(10 * 365 * 86_400));
     Ok(Token {
         value: issued.access_token.into(),

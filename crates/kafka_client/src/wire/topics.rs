@@ -15,8 +15,8 @@ use super::{
 };
 use tanist_kafka_operations::timing::PARTITIONS_PER_PAGE;
 
-/// Limits the number of pages. They can contain two million partitions, Kafka's own goal for a
-/// cluster.
+/// The most pages that one reading follows. That is enough for two million partitions, Kafka's own
+/// goal for a cluster.
 const PAGES_MAX: usize = 1_000;
 
 #[derive(Debug)]

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use super::Api;
 use crate::tcp::lock;
 
-/// The requests of all connections that share it.
+/// Counts requests and response bytes for each kind of request. All connections with a clone of it
+/// add to the same counts.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic(Arc<Mutex<BTreeMap<Api, ApiTraffic>>>);
 

@@ -13,7 +13,7 @@ const CONFLUENT_FEATURE: &str = "confluent.metadata.version";
 /// The supported requests of a node and the enabled features of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Features {
-    /// Minimum and maximum version by Kafka's number of the request.
+    /// The lowest and the highest supported version of each request, by its API key.
     offered: BTreeMap<i16, (i16, i16)>,
     /// The levels of enabled features, such as `metadata.version` and
     /// `eligible.leader.replicas.version`.

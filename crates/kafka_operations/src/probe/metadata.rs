@@ -17,16 +17,18 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Registration};
 
-/// Before the first reading, the size of the cluster is not known.
+/// How many pages of metadata the time limit of the first reading allows for. The size of the
+/// cluster is not known yet.
 const ASSUMED_PAGES: u32 = 100;
 
 /// The responses of some brokers to the same request.
 struct BrokerViews {
     sources: BTreeSet<BrokerId>,
     sent_at: Timestamp,
-    /// Those of brokers that lag in the metadata log come last.
+    /// The metadata from each broker. The responses of brokers that lag in the metadata log come
+    /// last.
     all: Vec<Arc<ClusterMetadata>>,
-    /// Without those.
+    /// Only the metadata from the brokers that do not lag in the metadata log.
     current: Vec<Arc<ClusterMetadata>>,
 }
 
@@ -78,8 +80,8 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Lets the next readings cover these partitions, and reads them at once if the last ones may
-    /// have left them out.
+    /// Makes the next metadata readings cover the partitions in `scope`. Also reads them at once if
+    /// the last readings may have left them out.
     pub(super) fn watch(self: &Arc<Self>, scope: &ReadScope) {
         let now = self.network.now();
         let is_new = self.schedule().watch(scope, now);
@@ -94,11 +96,13 @@ impl<N: Network> Client<N> {
         self.spawn(|client| client.probe_metadata(brokers, scope));
     }
 
-    /// Reads the topics of `failed` brokers from the first of `sources`. A failover must not wait
-    /// for the whole cluster, even if a change needs that.
+    /// Reads the metadata of the topics on the `failed` brokers, from the first brokers in
+    /// `sources`. A failover must not wait for a reading of the whole cluster, even if a change
+    /// needs one.
     ///
-    /// In a cluster with few brokers, each has nearly all topics. So the busy ones come first, unless
-    /// another broker has failed too: the guard would stop its plan after so small a reading.
+    /// In a cluster with few brokers, each broker hosts nearly all topics. So the topics with
+    /// traffic are read first. That is skipped if another broker has failed too, because the guard
+    /// would stop that broker's plan after such a small reading.
     pub(super) fn probe_topics_of_failed(
         self: &Arc<Self>,
         failed: BTreeSet<BrokerId>,
@@ -125,8 +129,9 @@ impl<N: Network> Client<N> {
         });
     }
 
-    /// Returns the topics with traffic on these brokers. `None` if there are none, or if all their
-    /// topics need no more requests.
+    /// Returns the topics that have traffic on these brokers. Returns `None` if there are none, or
+    /// if reading all topics of these brokers takes no more requests than reading only the busy
+    /// ones.
     fn busy_topics_to_read_first(&self, brokers: &BTreeSet<BrokerId>) -> Option<BTreeSet<TopicId>> {
         let metadata = self.known.metadata()?;
         let mut replicas = self.hosted_by(brokers);
@@ -148,8 +153,8 @@ impl<N: Network> Client<N> {
             .collect()
     }
 
-    /// Reads at least this part of the metadata once, from the first of these brokers. Returns for
-    /// how many partitions it has asked.
+    /// Reads the metadata in `scope` once, or that of the whole cluster if necessary. Asks the
+    /// first two of `brokers`. Returns the number of partitions that it has asked for.
     pub(super) async fn probe_metadata(
         self: Arc<Self>,
         brokers: Vec<BrokerId>,
@@ -177,8 +182,8 @@ impl<N: Network> Client<N> {
         self.known.partition_count()
     }
 
-    /// Returns the topics of a scope, and how many partitions they have. `None` if the whole cluster
-    /// needs no more requests than they do.
+    /// Returns the topics of a scope, and how many partitions they have. Returns `None` if reading
+    /// the whole cluster takes no more requests than reading these topics.
     fn topics_to_name(&self, scope: &ReadScope) -> Option<(BTreeSet<TopicId>, usize)> {
         let topics = match scope {
             ReadScope::Cluster => return None,
@@ -202,7 +207,8 @@ impl<N: Network> Client<N> {
     ) -> Option<BrokerViews> {
         let sent_at = self.network.now();
 
-        // Two brokers that lag would agree on old ISRs, and on being active themselves.
+        // Ask at least one broker that keeps up with the metadata log, if there is one. Two lagging
+        // brokers would agree on outdated ISRs, and would each report itself as active.
         let first_current = brokers
             .iter()
             .position(|broker| self.known.responds(*broker) && !self.known.lags(*broker, sent_at));
@@ -266,8 +272,9 @@ impl<N: Network> Client<N> {
         })
     }
 
-    /// Stores and reports the responses about the `named` topics, or about all. Returns `false` if
-    /// they do not fit to the rest of the known metadata.
+    /// Merges the responses into the known metadata, and reports the result. `named` are the topics
+    /// that were read, or `None` for all. Returns `false` if the responses about some topics are
+    /// inconsistent with the rest of the known metadata.
     async fn report_views(
         self: &Arc<Self>,
         views: BrokerViews,
@@ -278,7 +285,8 @@ impl<N: Network> Client<N> {
         let sent_at = views.sent_at;
 
         let _merging = self.merging.lock().await;
-        // Another reading may have shown meanwhile that these brokers have more topics.
+        // Discard this reading if the scope has other topics by now. Another reading may have shown
+        // that its brokers host more topics.
         if named.is_some() && named != self.topics_to_name(&scope).map(|(topics, _)| topics) {
             return false;
         }
@@ -315,7 +323,8 @@ impl<N: Network> Client<N> {
         let merged = ClusterMetadata::merge_responses(views.all)?;
 
         // A broker that lags still shows deleted topics, for as long as its disk hangs. So only the
-        // others say which topics exist. If none of them has responded, the last reading does.
+        // brokers that keep up decide which topics exist. If none of those has responded, the known
+        // metadata decides.
         if views.current.is_empty() {
             views.current.extend(known.clone());
         } else if named.is_none() {
@@ -328,7 +337,8 @@ impl<N: Network> Client<N> {
         }
         let read = self.complete(read);
 
-        // Most readings equal the last one. The same pointer saves each reader a pass over them.
+        // Most readings equal the last one. Keep the old `Arc` then, so that readers can compare
+        // pointers instead of all partitions.
         let metadata = match &known {
             Some(known) if *known == read => Arc::clone(known),
             _ => {
@@ -340,9 +350,9 @@ impl<N: Network> Client<N> {
         Some(metadata)
     }
 
-    /// Returns how long the first broker's metadata waits for each page of the second. The guard
-    /// needs both, so a broker that is known to be slow gets time for its two requests, and for one
-    /// that is before them.
+    /// Returns how long to wait for the second broker's metadata after the first has arrived, per
+    /// page. The guard needs both responses. So a slow broker gets three round trips: for the two
+    /// requests of the reading, and for one that is ahead of them in the queue.
     fn second_reply_within(&self, brokers: &[BrokerId]) -> Duration {
         let slowest = brokers
             .iter()
@@ -364,7 +374,8 @@ impl<N: Network> Client<N> {
         request: Request,
         sent_at: Timestamp,
     ) -> (BrokerId, Result<Reply, ProbeError>) {
-        // Kafka needs two requests for it.
+        // Count twice, because a reading takes two requests: one for the brokers and one for the
+        // topics.
         self.known.count_request(broker, sent_at);
         self.known.count_request(broker, sent_at);
 
@@ -387,7 +398,8 @@ impl<N: Network> Client<N> {
         let min_isr = self.known.min_isr();
         let reassigning = self.known.reassigning_in(&metadata, self.network.now());
 
-        // If this is the known metadata, a change would copy it.
+        // Return early if nothing changes. This `Arc` may be the known metadata, which `make_mut`
+        // would copy.
         let mut topics = metadata.topics.iter();
         let mut partitions = metadata.partitions.iter();
         if topics.all(|(id, topic)| topic.min_isr == min_isr.get(id).copied())
@@ -419,10 +431,12 @@ fn partition_count(topics: &BTreeSet<TopicId>, metadata: &ClusterMetadata) -> us
         .count()
 }
 
-/// Returns the known metadata with the partitions of a reading of the `named` topics.
+/// Returns the known metadata, updated with the partitions from `read`, a reading of only the
+/// `named` topics.
 ///
-/// Returns `None` if one of these topics is gone, or if a broker has another state. Other topics
-/// have then changed too. For example, a broker that has shut down would still seem to lead them.
+/// Returns `None` if one of these topics is gone, or if the state of a broker has changed. Other
+/// topics have then changed too, so the known metadata is outdated. For example, a broker that has
+/// shut down would still seem to lead them.
 fn with_new_partitions(
     mut known: Arc<ClusterMetadata>,
     named: &BTreeSet<TopicId>,
@@ -447,7 +461,7 @@ fn with_new_partitions(
     Some(known)
 }
 
-/// Leaves out the brokers that only lists of replicas name.
+/// Returns the brokers that Kafka has listed, without those that appear only in replica lists.
 fn listed_brokers(metadata: &ClusterMetadata) -> impl Iterator<Item = (&BrokerId, &Registration)> {
     metadata.brokers.iter().filter(|(_, broker)| {
         !matches!(
@@ -457,7 +471,8 @@ fn listed_brokers(metadata: &ClusterMetadata) -> impl Iterator<Item = (&BrokerId
     })
 }
 
-/// Removes the topics that none of the current views has. Without such a view, all topics stay.
+/// Removes the topics that none of the `current_views` contains. The caller leaves out the views of
+/// brokers that lag in the metadata log. If `current_views` is empty, all topics stay.
 fn without_deleted_topics(
     mut metadata: Arc<ClusterMetadata>,
     current_views: Vec<Arc<ClusterMetadata>>,
@@ -481,8 +496,8 @@ fn without_deleted_topics(
 }
 
 /// Returns the partitions with a new replica that is not in sync yet. They count as being
-/// reassigned until Kafka has listed its reassignments again. Otherwise, a failover in between
-/// would take old and new replicas for the regular ones.
+/// reassigned until the next reading of Kafka's list of reassignments. Otherwise, a failover before
+/// that reading would mistake the old and new replicas together for the regular replica list.
 fn partitions_with_new_replicas(
     before: &ClusterMetadata,
     now: &ClusterMetadata,
