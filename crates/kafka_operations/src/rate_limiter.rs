@@ -1,24 +1,25 @@
 //! Limits how many requests this node sends to one broker, with a token bucket.
 //!
 //! Pings and extra probes are always sent, and use up tokens. Regular probes wait if few tokens are
-//! left, but not for long.
+//! left, but at most for `DEFERRED_MAX`.
 
 use std::time::Duration;
 
 use tanist_model::basics::time::Timestamp;
 
-/// The rate, and the size of the bucket.
+/// How many requests per second a node sends to one broker. The bucket also holds this many tokens.
 const REQUESTS_PER_SECOND: u32 = 8;
-/// Regular probes leave this much for urgent requests.
+/// Regular probes leave two tokens in the bucket for urgent requests. The bucket counts time
+/// instead of tokens.
 const RESERVED: Duration = TOKEN.saturating_mul(2);
 /// The time after which the bucket gets one more token.
 const TOKEN: Duration = Duration::from_millis(1_000 / REQUESTS_PER_SECOND as u64);
-/// How soon a delayed probe tries again. If it waited for its next turn, more frequent probes would
-/// use up the tokens.
+/// How soon a regular probe tries again after it has found too few tokens. If it waited for its
+/// whole interval, probes with shorter intervals would use up the tokens first.
 pub(super) const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
-/// After this time, a delayed probe is sent without a token. With few or slow brokers, the other
-/// requests can use up all tokens for good. Log end offsets are read every 5 s, may pause for 3 s,
-/// and are too old after 12 s.
+/// After waiting this long, a regular probe is sent without a token. With few or slow brokers,
+/// other requests can use up all tokens forever. The limit keeps log end offsets usable: they are
+/// read every 5 s, the readings may pause for 3 s, and an offset is too old after 12 s.
 const DEFERRED_MAX: Duration = Duration::from_secs(2);
 const FULL: Duration = TOKEN.saturating_mul(REQUESTS_PER_SECOND);
 

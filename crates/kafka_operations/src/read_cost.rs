@@ -9,23 +9,29 @@ use crate::read_schedule::{ReadSizes, log_dirs_interval, quiet_time};
 use crate::timing::{BROKERS_PER_QUERY, PollIntervals};
 use tanist_model::answer::checkup::ReadingLoad;
 
-/// For each partition of `DescribeTopicPartitions`: 59 ms for 30,000.
+/// A broker's CPU time for each partition in a `DescribeTopicPartitions` response. Measured: 59 ms
+/// for 30,000 partitions.
 pub const DESCRIBE_PARTITION_WORK: Duration = Duration::from_micros(2);
-/// For each partition of `Metadata`: 41 ms for 30,000.
+/// A broker's CPU time for each partition in a `Metadata` response. Measured: 41 ms for 30,000
+/// partitions.
 pub const METADATA_WORK: Duration = Duration::from_nanos(1_400);
-/// For each log end offset or high watermark: 126 ms for 15,000.
+/// A broker's CPU time for each log end offset or high watermark that it reports. Measured: 126 ms
+/// for 15,000 offsets.
 pub const OFFSET_WORK: Duration = Duration::from_nanos(8_400);
-/// For each replica of `DescribeLogDirs`: 301 ms for 15,000.
+/// A broker's CPU time for each replica in a `DescribeLogDirs` response. Measured: 301 ms for
+/// 15,000 replicas.
 pub const REPLICA_SIZE_WORK: Duration = Duration::from_micros(20);
-/// For each topic of `DescribeConfigs`: 348 ms for all keys of 1,200.
+/// A broker's CPU time for each topic in a `DescribeConfigs` response. Measured: 348 ms for all
+/// settings of 1,200 topics.
 pub const TOPIC_SETTINGS_WORK: Duration = Duration::from_micros(290);
 
-/// For a node's pings and other small requests: a trio cost five brokers 31 ms in each second.
+/// A broker's CPU time per second for the pings and other small requests of one Tanist node.
+/// Measured: three nodes cost five brokers 31 ms per second in total.
 const BASE_WORK_PER_SECOND: Duration = Duration::from_millis(2);
 
 const NODES: u32 = 3;
 
-/// All figures are those of the whole cluster.
+/// The size of a cluster. Each figure is a total over all brokers.
 #[derive(Debug, Clone, Copy)]
 pub struct ClusterSize {
     pub brokers: usize,
@@ -57,14 +63,16 @@ pub fn estimate(size: ClusterSize) -> ReadingLoad {
         u32::try_from(work.as_millis()).unwrap_or(u32::MAX)
     };
 
-    // Leaders also tell their high watermarks.
+    // Each replica reports its log end offset, and each partition's leader also reports the high
+    // watermark.
     let offsets = replicas + partitions;
     ReadingLoad {
         idle_permille: permille_with(
             quiet_time(read_sizes.pages(size.partitions)).max(intervals.metadata),
             offsets / read_sizes.rounds_for_idle_replicas(replicas),
         ),
-        // Each new or deleted topic is a sign of a change, after which all topics are read.
+        // Assume that topics are created and deleted all the time. Each such change makes Tanist
+        // read all topics again, so the metadata is read at the full rate.
         busy_permille: permille_with(intervals.next_metadata(size.partitions), offsets),
     }
 }

@@ -1,11 +1,12 @@
 //! Decides how much of a large cluster each regular reading covers.
 //!
-//! Each kind of reading has a size that costs the brokers little. A cluster that fits is read
-//! whole each time. In a larger one, a reading covers what has changed and what a plan may need,
-//! and the rest takes turns.
+//! Each kind of reading has a size limit at which it costs the brokers little. A cluster within the
+//! limit is read completely each time. In a larger cluster, a reading covers the partitions that
+//! have changed or that a plan may need. The other partitions take turns.
 //!
-//! A sign of a change only brings a reading forward. No plan depends on it: the guard allows only
-//! partitions that the newest reading has covered.
+//! If the metadata log suggests that the cluster has changed, the next reading only comes sooner. A
+//! missed change cannot make a plan unsafe: the guard allows only partitions that the newest
+//! reading has covered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,10 +21,12 @@ use tanist_model::failover::observation::{
 /// The controller writes an empty record this often (`metadata.max.idle.interval.ms`, KIP-835).
 const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One that has waited for the controller's disk is followed by the next one this much sooner.
+/// How much sooner than `NO_OP_INTERVAL` the next empty metadata record can appear. That happens if
+/// the previous one had to wait for the controller's disk.
 const NO_OP_JITTER: Duration = Duration::from_millis(100);
 
-/// Without a reading of the metadata log for this long, anything may have changed.
+/// If the end of the metadata log was not read for this long, Tanist assumes that the cluster may
+/// have changed.
 const LOG_READING_GAP_MAX: Duration = Duration::from_secs(2);
 
 /// Busy brokers need this long until their metadata shows a change.
@@ -34,27 +37,30 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(3);
 const QUIET_TIME_PER_PAGE: Duration = Duration::from_secs(2);
 const QUIET_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// Longer than the pause between two readings of the metadata, and the first of them.
+/// How long the regular readings cover a partition after a request to watch it. This is longer than
+/// the pause between two readings of the metadata plus the time for one reading.
 const WATCHED_FOR: Duration = METADATA_INTERVAL_MAX.saturating_add(Duration::from_millis(1500));
 
-/// A partition is read in each round for this long after a record, so that the pauses between
-/// bursts do not make it idle.
+/// For this long after a partition has got a record, each round reads its log end offsets. A pause
+/// between two bursts of records then does not make the partition count as idle.
 const BUSY_FOR: Duration = Duration::from_mins(5);
 
-/// The time between two readings of the log directories, for each replica. A broker needs 20 µs for
-/// one, so a trio costs it 0.6 % of a core.
+/// Each replica of a broker adds this much to the time between two readings of its log directories.
+/// A broker needs 20 µs to describe a replica, so a trio costs it 0.6 % of a core.
 const LOG_DIRS_INTERVAL_PER_REPLICA: Duration = Duration::from_millis(10);
 
 /// Each idle replica is read within this many rounds, however many a broker has.
 const IDLE_ROUNDS_MAX: usize = 12;
 
-/// How much one reading covers. These are no settings. The simulator makes them small, so that a
-/// few partitions reach the code for large clusters.
+/// How many partitions or replicas one request reads. Operators cannot change these sizes. The
+/// simulator makes them small, so that a few partitions are enough to test the code for large
+/// clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadSizes {
-    /// For one response to `DescribeTopicPartitions`.
+    /// How many partitions one response to `DescribeTopicPartitions` contains.
     pub partitions_per_page: usize,
-    /// For one reading of a broker's log end offsets. It needs about 10 ms for the default.
+    /// How many idle replicas one reading of a broker's log end offsets covers. A broker needs
+    /// about 10 ms for the default number.
     pub idle_replicas_per_round: usize,
 }
 
@@ -67,7 +73,8 @@ impl Default for ReadSizes {
     }
 }
 
-/// What this node has reason to read, and until when.
+/// Remembers which brokers, topics and partitions the regular readings must cover because they have
+/// changed, have traffic or are watched, and until when.
 #[derive(Debug, Default)]
 pub(super) struct ReadSchedule {
     metadata_log: Option<MetadataLogEndOffset>,
@@ -76,7 +83,8 @@ pub(super) struct ReadSchedule {
     cluster_watched_until: Timestamp,
     watched_until: BTreeMap<BrokerId, Timestamp>,
     busy_until: BTreeMap<PartitionId, Timestamp>,
-    /// The topics in which an idle partition has got records. Their others probably have too.
+    /// The topics in which an idle partition has just got records. Their other partitions probably
+    /// have too, so all of them are read until this time.
     woken_until: BTreeMap<TopicId, Timestamp>,
 }
 
@@ -84,12 +92,13 @@ pub(super) struct ReadSchedule {
 struct MetadataLogEndOffset {
     end: Offset,
     read_at: Timestamp,
-    /// The next empty record cannot come before this time.
+    /// The controller cannot write its next empty metadata record before this time.
     next_no_op_at: Timestamp,
 }
 
 impl ReadSchedule {
-    /// Notes a change if the metadata log has more new records than its empty ones explain.
+    /// Takes a new end offset of the metadata log. If the log has grown by more records than the
+    /// controller's regular empty records explain, notes that the cluster has changed.
     pub(super) fn note_metadata_log(&mut self, end: Offset, sent_at: Timestamp, now: Timestamp) {
         let mut next_no_op_at = sent_at;
         match self.metadata_log {
@@ -119,7 +128,7 @@ impl ReadSchedule {
         self.changed_at = now;
     }
 
-    /// Returns whether a reading from this time may lack a change.
+    /// Returns whether metadata that was read at `read_at` may miss a change of the cluster.
     fn may_be_outdated(&self, read_at: Timestamp, now: Timestamp) -> bool {
         let is_log_known = self
             .metadata_log
@@ -133,13 +142,15 @@ impl ReadSchedule {
         self.woken_until.retain(|_, until| sent_at < *until);
     }
 
-    /// Returns whether a cluster with this many pages must be read whole.
+    /// Returns whether it is time to read the metadata of the whole cluster again. `pages` is the
+    /// number of requests that this takes.
     pub(super) fn is_cluster_due(&self, pages: u32, now: Timestamp) -> bool {
         self.may_be_outdated(self.cluster_read_at, now)
             || now.since(self.cluster_read_at) >= quiet_time(pages)
     }
 
-    /// Lets the next readings cover these partitions. Returns whether that is new.
+    /// Makes the next regular readings cover the partitions in `scope`. Returns `true` if some of
+    /// them were not watched before.
     pub(super) fn watch(&mut self, scope: &ReadScope, now: Timestamp) -> bool {
         let until = now.plus(WATCHED_FOR);
         match scope {
@@ -150,7 +161,7 @@ impl ReadSchedule {
                     .extend(brokers.iter().map(|broker| (*broker, until)));
                 is_new
             }
-            // They are read only once.
+            // The busy topics of a failed broker are read only once, so they are not watched.
             ReadScope::BusyTopics(_) => false,
         }
     }
@@ -192,8 +203,8 @@ impl ReadSizes {
         u32::try_from(pages).unwrap_or(u32::MAX)
     }
 
-    /// Returns over how many readings of its log end offsets a broker with this many replicas
-    /// spreads the idle ones: at least one.
+    /// Returns how many rounds it takes to read the log end offsets of all idle replicas, on a
+    /// broker with this many replicas. The result is at least 1.
     pub(super) fn rounds_for_idle_replicas(self, replicas: usize) -> usize {
         replicas
             .div_ceil(self.idle_replicas_per_round)
@@ -208,7 +219,8 @@ impl ReadSizes {
     }
 }
 
-/// Returns how long a cluster with this many pages stays unread without a sign of a change.
+/// Returns the time between two readings of the whole metadata while nothing suggests a change.
+/// `pages` is the number of requests that one such reading takes.
 pub(super) fn quiet_time(pages: u32) -> Duration {
     QUIET_TIME_PER_PAGE
         .saturating_mul(pages.saturating_sub(1))
@@ -230,7 +242,8 @@ mod tests {
         Timestamp(0).plus(Duration::from_millis(ms))
     }
 
-    /// Reads a metadata log for 20 s. Beside its empty records, it gets one at `record_ms`.
+    /// Returns the schedule after it has followed a metadata log for 20 s. The log gets an empty
+    /// record every 500 ms, and one real record at `record_ms`.
     fn schedule_after(phase_ms: u64, record_ms: u64) -> ReadSchedule {
         let mut schedule = ReadSchedule::default();
         for ms in (0..=20_000).step_by(250) {

@@ -24,11 +24,13 @@ use tanist_model::change::recovery::{MissingReplica, PartitionRecovery, Recovery
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::kafka::metadata::{ClusterMetadata, Registration};
 
-/// Between two readings of the new order. Brokers usually show it after some milliseconds.
+/// The time between two checks whether the metadata shows the new order of the replicas. Brokers
+/// usually show it after some milliseconds.
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl<N: Network> StepSender<N> {
-    /// Sends nothing if one of the partitions or replicas has changed.
+    /// Reorders the replicas of partitions without a leader, and elects the best one of each. Sends
+    /// no change if a partition or a replica has changed since the plan was made.
     pub(super) async fn recover(
         &self,
         recoveries: &[PartitionRecovery],
@@ -39,7 +41,8 @@ impl<N: Network> StepSender<N> {
             .reread_unchanged(recoveries, &mut preference, lease)
             .await?;
         self.check_logs(recoveries, lease).await?;
-        // This finds a broker that reaches the controller.
+        // The list of reassignments is not needed. The request only finds a broker that reaches the
+        // active controller, and stores it in `preference`.
         self.ongoing_reassignments(&mut preference, lease).await?;
 
         let unordered = recoveries
@@ -97,9 +100,9 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Fails unless each running broker has the log that the plan shows, or still does not respond.
-    /// The metadata would not show a broker that has restarted with another disk, or a fenced one
-    /// that responds again.
+    /// Checks that the replicas are still as the plan shows them: each has the same log end offset,
+    /// and those that did not respond still do not. The metadata alone would not show a broker that
+    /// has restarted with another disk, or a fenced one that responds again.
     async fn check_logs(
         &self,
         recoveries: &[PartitionRecovery],
@@ -108,8 +111,8 @@ impl<N: Network> StepSender<N> {
         let mut planned: BTreeMap<BrokerId, BTreeMap<PartitionId, Option<Offset>>> =
             BTreeMap::new();
         for recovery in recoveries {
-            // A broker that was down and responds to pings again may have the best replica, whether
-            // or not it would tell its log end offset in time.
+            // Stop if a broker that was down responds to pings again. It may have the best replica,
+            // even if it does not tell its log end offset in time.
             let has_returned = recovery.missing.iter().any(|(broker, why)| {
                 *why != MissingReplica::NoResponse && self.client.known.responds(*broker)
             });
@@ -138,7 +141,8 @@ impl<N: Network> StepSender<N> {
         join_all(checks).await.into_iter().collect()
     }
 
-    /// A planned log end offset of `None` means that the replica has not responded.
+    /// Fails unless the broker's log end offsets equal those in `planned`. A planned offset of
+    /// `None` means that the replica did not respond when the plan was made.
     async fn check_logs_of(
         &self,
         broker: BrokerId,
@@ -170,7 +174,8 @@ impl<N: Network> StepSender<N> {
         Ok(())
     }
 
-    /// Sends the new orders. If Kafka refuses one, tries the next of [`possible_orders`].
+    /// Sends the new replica order of each partition to Kafka. If Kafka refuses an order, tries the
+    /// next one of [`possible_orders`].
     async fn sort_replicas(
         &self,
         mut unordered: Vec<&PartitionRecovery>,
@@ -208,7 +213,7 @@ impl<N: Network> StepSender<N> {
         forwarder: &PeerPreference,
         lease: SendLease,
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
-        // The lease ends this loop.
+        // The loop cannot run forever: `reread_unchanged` fails when the lease expires.
         loop {
             let metadata = self
                 .reread_unchanged(recoveries, &mut PeerPreference::default(), lease)
@@ -253,7 +258,8 @@ fn has_survivors_first(recovery: &PartitionRecovery, metadata: &ClusterMetadata)
     replicas_of(recovery, metadata).starts_with(&ranked)
 }
 
-/// Returns `None` if a partition has no order left to try.
+/// Builds the request that gives each partition its replica order number `attempt`. Returns `None`
+/// if a partition has no order left to try.
 fn reorder_request(recoveries: &[&PartitionRecovery], attempt: usize) -> Option<Request> {
     let mut reassignments = Vec::new();
     for recovery in recoveries {
@@ -264,8 +270,9 @@ fn reorder_request(recoveries: &[&PartitionRecovery], attempt: usize) -> Option<
         });
     }
 
-    // The factor changes without an unregistered broker. During a reassignment, Kafka also takes
-    // the present list for a change, because it does not count the replicas that are being removed.
+    // Allow another replication factor, because the new order can leave out an unregistered broker.
+    // During a reassignment, Kafka even sees an unchanged list as a new replication factor, because
+    // it does not count the replicas that are being removed.
     Some(Request::Reassign {
         reassignments,
         factor_change: ReplicationFactorChange::Allowed,
@@ -274,8 +281,9 @@ fn reorder_request(recoveries: &[&PartitionRecovery], attempt: usize) -> Option<
 
 /// Returns the lists of replicas to try, the complete one first.
 ///
-/// Kafka 3.9 shows that a broker is unregistered only by refusing a list that names it. So the
-/// later lists lack one of the brokers in doubt, and at last all of them.
+/// Kafka 3.9 shows that a broker is unregistered only by refusing a list that names it. So each
+/// later list leaves out one broker that may be unregistered, and the last list leaves out all such
+/// brokers.
 fn possible_orders(recovery: &PartitionRecovery) -> Vec<Vec<BrokerId>> {
     let in_doubt: Vec<BrokerId> = recovery
         .missing_because(MissingReplica::DownOrUnregistered)

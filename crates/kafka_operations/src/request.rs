@@ -64,10 +64,11 @@ pub enum Request {
     },
     /// Asks whether Kafka accepts a broker in a list of replicas, and changes nothing.
     ///
-    /// It is a reassignment to this broker alone, with [`ReplicationFactorChange::Forbidden`], so
-    /// the partition must have several replicas. Kafka responds with `InvalidReplicaAssignment` if
-    /// the broker is cordoned or not registered, and otherwise `InvalidReplicationFactor`. Kafka
-    /// before 4.1 would carry it out, so there it fails as unsupported, without being sent.
+    /// The request is a reassignment to this broker alone, with
+    /// [`ReplicationFactorChange::Forbidden`]. Kafka must refuse it, so the partition must have
+    /// several replicas. The error is `InvalidReplicaAssignment` if the broker is cordoned or not
+    /// registered, and otherwise `InvalidReplicationFactor`. Kafka before 4.1 would carry the
+    /// reassignment out, so there the request fails as unsupported, without being sent.
     CheckReplica {
         partition: PartitionId,
         broker: BrokerId,
@@ -146,7 +147,8 @@ pub enum Reply {
     TopicSettings(TopicSettings),
     /// The cluster as the broker sees it. It lacks `min.insync.replicas` and reassignments.
     Metadata(Arc<ClusterMetadata>),
-    /// Partitions with an error are missing.
+    /// Where the requested leader epoch ends in each partition. Partitions with an error are
+    /// missing.
     LeaderEpochEnds(BTreeMap<PartitionId, LeaderEpochEnd>),
     Cluster {
         /// The registered brokers: `Active` or `Fenced`.

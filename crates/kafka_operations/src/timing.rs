@@ -9,28 +9,30 @@ use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, PING_INTERVAL
 /// How often each probe runs, and how long it waits for a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PollIntervals {
-    /// Between two pings of a broker.
+    /// The time between two pings of a broker.
     pub ping: Duration,
-    /// After this silence, a second connection is tried: 1.5 ping intervals.
+    /// If a broker has not responded for this long, the node tries a second connection. The default
+    /// is 1.5 ping intervals.
     pub late_after: Duration,
     /// How long a new connection waits until the broker accepts it, and for its first response.
     pub connect_timeout: Duration,
     /// After this time without a response to a ping, the connection is closed. If it were shorter
     /// than the silence after which a broker counts as failed, slow brokers would look dead.
     pub ping_timeout: Duration,
-    /// Between two attempts to reconnect after a connection has closed.
+    /// The time between two attempts to reconnect after a connection has closed.
     pub reconnect: Duration,
-    /// Between two metadata requests, but see [`PollIntervals::next_metadata`].
+    /// The shortest time between two regular metadata requests. [`PollIntervals::next_metadata`]
+    /// makes it longer for large clusters.
     pub metadata: Duration,
-    /// Between two requests for the brokers' metadata lag.
+    /// The time between two requests for the brokers' positions in the metadata log.
     pub quorum: Duration,
-    /// Between two requests for a broker's log end offsets.
+    /// The time between two requests for a broker's log end offsets.
     pub offsets: Duration,
-    /// Between two requests for reassignments, topic settings and log directories, but see
-    /// [`PollIntervals::next_background`].
+    /// The time between two requests for reassignments, topic settings and log directories.
+    /// [`PollIntervals::next_background`] makes it shorter after a request without a response.
     pub background: Duration,
-    /// Between two checks whether a broker accepts another connection, but see
-    /// [`PollIntervals::next_new_connection`].
+    /// The time between two checks whether a broker accepts another connection.
+    /// [`PollIntervals::next_new_connection`] makes it shorter after a failed check.
     pub new_connection: Duration,
     /// The timeout of all other requests.
     pub request_timeout: Duration,
@@ -58,10 +60,12 @@ impl Default for PollIntervals {
 /// default limit.
 pub const PARTITIONS_PER_PAGE: usize = 2_000;
 
-/// More than 10,000 partitions are read less often than once a second.
+/// Each partition adds this much to the time between two readings of the metadata. So a cluster
+/// with more than 10,000 partitions is read less often than once a second.
 const PARTITION_METADATA_INTERVAL: Duration = Duration::from_micros(100);
 
-/// Two readings must fit into the time after which metadata is too old to act on (5 s).
+/// The longest time between two regular readings of the metadata. Tanist does not act on metadata
+/// that is older than 5 s, and two readings must fit into that time.
 pub(crate) const METADATA_INTERVAL_MAX: Duration = Duration::from_millis(2500);
 
 impl PollIntervals {
@@ -91,8 +95,9 @@ impl PollIntervals {
         }
     }
 
-    /// Returns the time until the next check whether a broker accepts another connection, after one
-    /// that ended with this error. A failure is confirmed soon, because clients depend on it.
+    /// Returns the time until the next check whether a broker accepts another connection. `error`
+    /// is the result of the last check. A failed check is repeated soon, because clients may be
+    /// unable to connect too.
     pub fn next_new_connection(&self, error: Option<ProbeError>) -> Duration {
         if error.is_none() {
             self.new_connection
@@ -113,8 +118,9 @@ pub struct TakeoverPause {
 }
 
 impl TakeoverPause {
-    /// Starts the pause. After a pause, there is time for a round of all probes, even if a broker
-    /// fails again and again.
+    /// Pauses the regular probes, because a broker has failed. A new pause begins only after the
+    /// probes have had time for one round since the last pause. So they still run if a broker fails
+    /// again and again.
     pub fn broker_lost(&mut self, now: Timestamp, intervals: &PollIntervals) {
         let next_after = TAKEOVER_PAUSE.saturating_add(intervals.offsets);
         if self
@@ -134,47 +140,57 @@ impl TakeoverPause {
     }
 }
 
-/// How often the actuator opens missing connections.
+/// How often the sender of a plan's steps tries to open the connections to brokers that it lacks.
 pub const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long it waits for a connection then.
+/// How long the sender of a plan's steps waits for a new connection to a broker.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The timeout of a read-back.
+/// The timeout of a read-back: the metadata request that checks whether Kafka has carried out a
+/// step.
 pub const READ_BACK_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How long a failed read-back is delayed. The controller repeats it at once.
+/// How long Tanist waits before it returns the result of a failed read-back (the check whether
+/// Kafka has carried out a step). The caller repeats a failed read-back at once, so this delay
+/// spaces the attempts.
 pub const READ_BACK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// If less time is left, a request is not sent.
+/// A step sends no request if less than this time is left until its deadline.
 pub const REQUEST_TIMEOUT_MIN: Duration = Duration::from_millis(20);
 
 /// How long a step waits for one broker if it can go on without that broker.
 pub const RECHECK_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long Tanist waits for a broker that holds the request of a fast failover. A frozen broker
-/// can pass it on at any later time. But until then, Tanist cannot move the replicas of a broker
-/// that never returns.
+/// How long Tanist waits for a broker that has received the request of a fast failover, but has not
+/// responded. A frozen broker can forward that request to the controllers at any later time. The
+/// wait needs a limit, because Tanist cannot move the replicas of the failed broker meanwhile, and
+/// that broker may never return.
 pub const OPEN_REQUEST_MAX: Duration = Duration::from_mins(30);
 
-/// How long the connection with the cancel behind that request stays open. It protects replicas
-/// even when Tanist no longer waits.
+/// How long Tanist keeps a connection open on which a fast failover has got no response. On tested
+/// Kafka releases, a request that cancels the reassignment is queued behind the failover on this
+/// connection. It protects the replicas if the broker forwards the failover late, even after
+/// `OPEN_REQUEST_MAX`.
 pub const CANCEL_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 
-/// After this time without a response, another broker is asked too. A healthy one needs 5 to 8 ms.
+/// If a broker has not responded to a request after this time, Tanist also asks another broker. A
+/// healthy broker needs 5 to 8 ms.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(60);
 
-/// How many brokers are asked at once. For each partition, the higher leader epoch counts.
+/// How many brokers are asked for the metadata at once. If their responses differ for a partition,
+/// the one with the higher leader epoch wins.
 pub const BROKERS_PER_QUERY: usize = 2;
 
-/// How long the first response waits for the second.
+/// When several brokers are asked and the first has responded, Tanist waits at least this long for
+/// a second response.
 pub const SECOND_REPLY_WITHIN: Duration = Duration::from_millis(100);
 
-/// How many quick attempts to reconnect follow a closed connection, unless two are refused before.
+/// The most attempts to reconnect in quick succession after a broker's connection has closed. The
+/// attempts end sooner if the broker refuses two of them.
 pub const QUICK_CONNECTS_MAX: u32 = 5;
 
-/// How many connections in a row must be accepted and closed before that is reported.
-/// A process that is being killed does it once or twice.
+/// How many connections in a row a broker must accept and then close before the node reports this
+/// as a problem. A process that is being killed does it once or twice.
 pub const EARLY_CLOSES_MIN: u32 = 3;
 
 #[cfg(test)]

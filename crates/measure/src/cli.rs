@@ -91,8 +91,9 @@ pub fn run(
                 )?;
             }
 
-            // When the worst partition works again, another one can be in a shorter pause. The
-            // line at the end must name the longest.
+            // Remember the longest wait of this pause. When the worst partition works again,
+            // another partition can still be in a shorter pause. The line that announces the end of
+            // the pause must name the longest wait.
             if pause.current >= PAUSE_MIN {
                 pause.current = pause.current.max(before.current);
             }
@@ -209,7 +210,8 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Returns what has changed between two looks at an activity.
+/// Returns the text to print if an activity has begun to wait, works again, or has had a fatal
+/// error since `before`.
 fn news(before: &Pause, now: &Pause) -> Option<String> {
     if before.fatal.is_some() {
         return None;

@@ -17,13 +17,15 @@ use tanist_platform::clock;
 use crate::writer::{POLL_TIMEOUT, record_id};
 use crate::{AckGaps, Activity, MeasureError, Options};
 
-/// The rest between two commits or transactions. It is part of each of their pauses.
+/// How long a client sleeps between two commits or two transactions. Each measured pause of these
+/// clients includes this time.
 const REST: Duration = Duration::from_millis(100);
 
-/// When one client has succeeded, and why it has not.
+/// The progress of one client: the times between its successes, and its errors.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
-    /// Commits and transactions concern all partitions, and count as partition 0.
+    /// The times between successes, by partition. Commits and transactions concern all partitions,
+    /// and are recorded under partition 0.
     pub gaps: AckGaps,
     pub(crate) last_error: Option<String>,
     pub(crate) fatal: Option<String>,
@@ -36,7 +38,8 @@ impl Progress {
     }
 
     pub(crate) fn note_error(&mut self, error: &KafkaError, reason: &str) {
-        // These two would replace an error that names the cause.
+        // Ignore these two errors. They do not name a cause, and would overwrite an earlier error
+        // that does.
         let says_nothing = matches!(
             error.rdkafka_error_code(),
             Some(RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::PartitionEOF)
@@ -85,7 +88,8 @@ impl ConsumerContext for Meter {}
 impl ProducerContext for Meter {
     type DeliveryOpaque = ();
 
-    /// If a record fails, so does the commit of its transaction.
+    /// Ignores the result of a single record. If a record fails, the commit of its transaction
+    /// fails too, and that error is recorded.
     fn delivery(&self, _: &DeliveryResult<'_>, _: Self::DeliveryOpaque) {}
 }
 
@@ -121,7 +125,8 @@ pub(crate) fn start_group(
     let stop = Arc::clone(stop);
     spawn("commits", move || {
         while !stop.load(Ordering::Relaxed) && !meter.check_fatal(consumer.client()) {
-            // Unlike stored offsets, positions go to Kafka even if they have not changed.
+            // Commit the consumer's positions instead of its stored offsets. librdkafka sends
+            // positions to Kafka even if they have not changed.
             let positions = consumer.position();
             meter.record(&positions.and_then(|list| consumer.commit(&list, CommitMode::Sync)));
             thread::sleep(REST);
@@ -135,7 +140,8 @@ fn read(consumer: &BaseConsumer<Meter>, run: &str, stop: &AtomicBool) {
     let meter = consumer.client().context();
     let mut newest_ids: BTreeMap<i32, u64> = BTreeMap::new();
     while !stop.load(Ordering::Relaxed) && !meter.check_fatal(consumer.client()) {
-        // The meter gets the errors from librdkafka.
+        // Errors need no handling here: librdkafka also passes them to the client's context
+        // (`Meter`).
         let Some(Ok(message)) = consumer.poll(POLL_TIMEOUT) else {
             continue;
         };
@@ -159,7 +165,8 @@ pub(crate) fn start_transactions(
     stop: &Arc<AtomicBool>,
 ) -> Result<Meter, MeasureError> {
     let meter = Meter::default();
-    // An abort only ends if another thread polls the producer.
+    // Use a producer with its own polling thread. The abort of a transaction ends only if another
+    // thread polls the producer.
     let producer: ThreadedProducer<Meter> = options
         .transactional_producer(id)
         .create_with_context(meter.clone())?;
@@ -176,7 +183,8 @@ pub(crate) fn start_transactions(
     Ok(meter)
 }
 
-/// Returns an error if an application would have to create a new producer.
+/// Runs one transaction after the other until `stop` is set. Returns an error only if an
+/// application would have to create a new producer.
 fn transact(
     producer: &ThreadedProducer<Meter>,
     topic: &str,

@@ -6,16 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rdkafka::metadata::Metadata;
 
-/// Each client has a thread and a connection for every broker.
+/// The most consumer groups, or transactional producers, of a measurement. Each client needs a
+/// thread and a connection for every broker.
 const CLIENTS_MAX: usize = 12;
-/// One for each broker of a small cluster.
+/// How many clients to start if the coordinators are not known: one for each broker of a small
+/// cluster.
 const GUESSED_CLIENTS: usize = 3;
-/// Far more than the 50 partitions that an internal topic has by default.
+/// How many IDs to try in the search for one ID per coordinator. This is far more than the 50
+/// partitions that an internal topic has by default.
 const CANDIDATES: usize = 10_000;
 
 pub(crate) struct ClientIds {
     pub(crate) ids: Vec<String>,
-    /// Whether each coordinator is known to have one.
+    /// Whether each coordinator is known to coordinate one of `ids`.
     pub(crate) is_complete: bool,
 }
 
@@ -44,8 +47,8 @@ pub(crate) fn ids_for_each_coordinator(
         .collect();
     let candidates = (0..CANDIDATES).map(|number| format!("{run}-{number}"));
 
-    // The topic does not exist yet, or this user may not see it. Consecutive IDs get consecutive
-    // partitions, which mostly have different leaders.
+    // The internal topic does not exist yet, or this user may not see it. So guess: consecutive IDs
+    // belong to consecutive partitions, which mostly have different leaders.
     if leaders.is_empty() {
         return ClientIds {
             ids: candidates.take(GUESSED_CLIENTS).collect(),

@@ -22,9 +22,11 @@ use crate::{ClientStats, MeasureError, Options};
 /// A wait of this length counts as a pause. Healthy clients succeed several times a second.
 pub const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// For each partition, so that pauses of writes are exact to 0.1 s.
+/// How many records per second the producer writes to each partition. At this rate, a pause of
+/// writes is measured to 0.1 s.
 const RECORDS_PER_S: u32 = 10;
-/// Kafka may first have to create its internal topics.
+/// How long the clients may need until all of them work. It is long because Kafka may first have to
+/// create its internal topics.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What an application does with Kafka.
@@ -34,7 +36,7 @@ pub enum Activity {
     Writes,
     /// Members of consumer groups receive new records.
     Reads,
-    /// These members commit their offsets.
+    /// Members of consumer groups commit their offsets.
     Commits,
     Transactions,
 }
@@ -42,7 +44,8 @@ pub enum Activity {
 /// How long an activity has made no progress, for its worst partition and client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Pause {
-    /// Includes a pause that still lasts, so it can be a lower bound. Prefer [`Self::ended`].
+    /// The longest pause so far. It includes a pause that still lasts, so it can be a lower bound.
+    /// Prefer [`Self::ended`].
     pub longest: Duration,
     /// The time since the last success.
     pub current: Duration,
@@ -63,7 +66,7 @@ pub struct Report {
     pub pauses: BTreeMap<Activity, Pause>,
     /// Records of the plain producer that Kafka has acknowledged.
     pub acknowledged: usize,
-    /// Its records that have failed, or still had no response at the end.
+    /// Records of the plain producer that have failed, or still had no response at the end.
     pub unacknowledged: usize,
     /// An error means that it is not known whether records were lost.
     pub losses: Result<Losses, MeasureError>,
@@ -72,13 +75,13 @@ pub struct Report {
 /// Running clients. Dropping it stops them without waiting.
 pub struct Measurement {
     options: Options,
-    /// The start of this run's keys, group IDs and transactional IDs.
+    /// The prefix of this run's record keys, group IDs and transactional IDs.
     run: String,
     partitions: i32,
     stop: Arc<AtomicBool>,
     deliveries: DeliveryRecorder,
     flushed: mpsc::Receiver<()>,
-    /// Those of the groups and the transactions.
+    /// The progress of each consumer group and each transactional producer.
     meters: Vec<(Activity, Meter)>,
     uses_all_coordinators: bool,
 }
@@ -128,8 +131,8 @@ impl Measurement {
         Ok(measurement)
     }
 
-    /// Returns whether each broker that coordinates groups or transactions is known to have got one
-    /// of this measurement.
+    /// Returns whether every group coordinator and transaction coordinator is known to coordinate a
+    /// client of this measurement.
     pub fn uses_all_coordinators(&self) -> bool {
         self.uses_all_coordinators
     }
@@ -202,7 +205,9 @@ impl Measurement {
         }
     }
 
-    /// A partition that has never worked has no pause, and would look healthy.
+    /// Blocks until each client has worked on each partition, and fails after `START_TIMEOUT`.
+    /// Pauses are measured from the first success, so a partition that has never worked would look
+    /// healthy.
     fn await_progress(&self) -> Result<(), MeasureError> {
         let deadline = clock::now() + START_TIMEOUT;
         loop {

@@ -87,7 +87,8 @@ impl Options {
             .set("isolation.level", "read_uncommitted");
         config.extend(self.settings.clone());
 
-        // Connections are expected to break. Messages about them would hide the pauses.
+        // Switch off librdkafka's log. Connections are expected to break, and the messages about
+        // them would hide the output about pauses.
         config
             .set("allow.auto.create.topics", "false")
             .set("log_level", "0")

@@ -25,7 +25,8 @@ const JAVA_MEANINGS: [(&str, &str); 2] = [
     ("metadata.max.age.ms", "topic.metadata.refresh.interval.ms"),
 ];
 
-/// Those defaults of Java that change pauses and differ from librdkafka's.
+/// The defaults of the Java client that affect the length of pauses and differ from librdkafka's
+/// defaults.
 const JAVA_DEFAULTS: [(&str, &str); 5] = [
     ("socket.timeout.ms", "30000"),
     ("socket.connection.setup.timeout.ms", "10000"),
@@ -34,14 +35,16 @@ const JAVA_DEFAULTS: [(&str, &str); 5] = [
     ("reconnect.backoff.max.ms", "1000"),
 ];
 
-/// Those defaults of librdkafka that a measurement would replace with Java's.
+/// The defaults of librdkafka for which a measurement normally uses Java's values. They are set
+/// explicitly if the application uses librdkafka.
 const LIBRDKAFKA_DEFAULTS: [(&str, &str); 2] = [
     ("enable.idempotence", "false"),
     ("isolation.level", "read_committed"),
 ];
 
-/// The measurement needs its own values. With the application's IDs, it would also join its group
-/// and fence its producers.
+/// The settings that are never taken from the application's file, because the measurement needs its
+/// own values. With the application's IDs, the measurement would also join the application's
+/// consumer group and fence its producers.
 const RESERVED: [&str; 10] = [
     "group.id",
     "group.instance.id",
@@ -107,7 +110,8 @@ pub fn translate(content: &[u8], library: Library) -> Result<Translated, ImportE
             .or_insert_with(|| (*value).to_owned());
     }
 
-    // A password that was broken into two lines looks like the name of a property.
+    // Hide names that do not look like a Kafka property, because they get printed. If a password
+    // was broken into two lines, its second line is read as the name of a property.
     for name in &mut not_applied {
         let is_name = name.contains('.')
             && name
@@ -125,7 +129,8 @@ pub fn translate(content: &[u8], library: Library) -> Result<Translated, ImportE
 }
 
 fn can_apply(name: &str, value: &str) -> bool {
-    // librdkafka would only notice Java's names of classes and ciphers when a client starts.
+    // Reject Java's names of classes and ciphers here. The check below would accept them, and
+    // librdkafka would fail only when a client starts.
     let is_for_java = value.contains("Assignor") || name.starts_with("ssl.");
     !is_for_java
         && !RESERVED.contains(&name)

@@ -15,14 +15,17 @@ use crate::clients::{Meter, spawn};
 use crate::writer::{POLL_TIMEOUT, record_id};
 use crate::{MeasureError, Options};
 
-/// Marks the records of all measurements.
+/// The keys of all records that measurements write begin with this prefix.
 pub(crate) const KEY_PREFIX: &str = "tanist-measure-";
 
-/// A wrong address or password only shows after this time.
+/// How long to wait for the cluster's metadata. A wrong address or password causes an error only
+/// after this time.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(15);
-/// Without any record. It is enough to try several lost hosts.
+/// Reading the topic fails if no record arrives for this long. The consumer can try several lost
+/// hosts in this time.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// A new leader shows its last records only after its followers have fetched again.
+/// If records seem to be lost, the topic is read again after this time. A new leader shows its last
+/// records only after its followers have fetched again.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How the records in the topic differ from those that Kafka has acknowledged.
@@ -78,7 +81,8 @@ impl TopicReader {
     /// Returns the metadata of the cluster, and the number of the topic's partitions.
     pub(crate) fn find_topic(&self) -> Result<(Metadata, i32), MeasureError> {
         let Ok(metadata) = self.consumer.fetch_metadata(None, METADATA_TIMEOUT) else {
-            // The cause reaches the meter when the consumer is polled.
+            // Poll the consumer, so that librdkafka passes the cause of the failure to the client's
+            // context (`Meter`).
             let deadline = clock::now() + METADATA_TIMEOUT;
             while self.consumer.poll(POLL_TIMEOUT).is_some() && clock::now() < deadline {}
             return Err(MeasureError::Unreachable(self.reason()));
@@ -156,7 +160,8 @@ impl TopicReader {
                 Some(Err(KafkaError::PartitionEOF(partition))) => {
                     unfinished.remove(&partition);
                 }
-                // librdkafka tries again, and the meter keeps the error.
+                // Ignore errors: librdkafka tries again, and the client's context (`Meter`) keeps
+                // the last error.
                 _ => {}
             }
         }
@@ -168,7 +173,7 @@ impl TopicReader {
         self.consumer.client().context().lock().reason()
     }
 
-    /// Dropping a consumer can hang while a broker does.
+    /// Drops the consumer on another thread, because dropping it can block while a broker hangs.
     fn close(self) -> Result<(), MeasureError> {
         spawn("close", move || drop(self))
     }

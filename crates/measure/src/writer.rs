@@ -18,9 +18,11 @@ use tanist_platform::clock;
 
 use crate::Progress;
 
-/// Longer than Kafka alone needs to replace a dead broker.
+/// How long the producer waits for its records in flight at the end. This is longer than Kafka
+/// alone needs to replace a dead broker.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
-/// Short enough that clients stop at once.
+/// How long one poll of a client blocks. It is short, so that clients notice at once when they
+/// should stop.
 pub const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Where and how fast [`produce`] writes.
@@ -28,7 +30,7 @@ pub const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 pub struct WritePlan {
     pub topic: String,
     pub partitions: i32,
-    /// For all partitions together.
+    /// The total rate over all partitions.
     pub records_per_s: u32,
     /// Gives each record the key `PREFIX/ID`. Keys differ, so compaction removes no record.
     pub key_prefix: Option<String>,
@@ -47,7 +49,8 @@ pub struct RecordLocation {
 pub struct Deliveries {
     pub sent: u64,
     pub failed: u64,
-    /// By the record's ID, which is also its value.
+    /// Where each acknowledged record is stored, by the record's ID. The ID is also the record's
+    /// payload.
     pub acknowledged: BTreeMap<u64, RecordLocation>,
     pub latencies: Vec<Duration>,
     pub progress: Progress,
@@ -58,7 +61,7 @@ pub struct Deliveries {
 pub struct DeliveryRecorder(Arc<Mutex<Deliveries>>);
 
 impl DeliveryRecorder {
-    /// Returns the deliveries. The producer waits meanwhile.
+    /// Locks the deliveries. The producer's callbacks block until the guard is dropped.
     pub fn lock(&self) -> MutexGuard<'_, Deliveries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -150,8 +153,8 @@ pub(crate) fn record_id(message: &impl Message, key_prefix: &str) -> Option<u64>
         .ok()
 }
 
-/// Waits until the first record of each partition was accepted or has failed. After that, Kafka
-/// refuses gaps in the sequence numbers.
+/// Waits until the first record of each partition was accepted or has failed. Once a broker knows
+/// the producer, it refuses a batch whose sequence number leaves a gap.
 fn await_first_records(
     producer: &BaseProducer<DeliveryRecorder>,
     partitions: u64,

@@ -547,7 +547,7 @@ impl StatusView {
 }
 
 impl ChangeSummary {
-    /// Returns chg-31 of ada, which runs.
+    /// Returns a sample of a running change: chg-31, requested by the person "ada".
     pub fn sample(request: ChangeRequest) -> Self {
         Self {
             reason: None,

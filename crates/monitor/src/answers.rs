@@ -23,14 +23,15 @@ const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::
 /// The settings that answers depend on.
 #[derive(Debug, Clone, Copy)]
 pub struct AnswerSettings {
-    /// Older log end offsets do not count for the lag of a replica.
+    /// Log end offsets that are older than this are not used to compute the lag of a replica.
     pub log_end_offset_age_max: Duration,
-    /// Partitions with fewer replicas are a risk.
+    /// A partition with fewer replicas than this is reported as a risk.
     pub replicas_min: u32,
 }
 
 impl Monitor {
-    /// Adds what comes before all advice: what clients feel now, and what needs a person soon.
+    /// Adds the two parts of `tanist advise` that are shown before the advice: the partitions that
+    /// do not serve their clients now, and the risks that need a person soon.
     pub fn complete_advice(
         &self,
         view: &mut AdviceView,
@@ -46,7 +47,8 @@ impl Monitor {
             .unwrap_or_default();
         view.urgent = risks.into_iter().filter(Risk::is_urgent).collect();
 
-        // The planner knows only the metadata, in which a dead broker can still lead.
+        // Drop the advice about dead brokers while a leader is unreachable. The planner knows only
+        // Kafka's metadata, in which a dead broker can still be a leader.
         if status
             .impacts
             .iter()
@@ -106,7 +108,8 @@ impl Monitor {
         }
     }
 
-    /// Begins the answer to a question about a partition or a topic with who leads it now.
+    /// If the question is about a partition or a topic and names no time, adds the present leaders
+    /// at the beginning of the answer.
     pub fn add_present_leaders(&self, question: &WhyQuestion, explanation: &mut Explanation) {
         let (Some(metadata), None) = (self.readings.metadata(), question.moment) else {
             return;
@@ -133,8 +136,9 @@ impl Monitor {
         }
     }
 
-    /// Returns what does not exist, with the nearest names. The past can contain names that the
-    /// cluster no longer has, so ask only if there was no answer.
+    /// Returns the topic, partition or broker in the request that the cluster does not have, with
+    /// similar names. Call this only if the request has found no answer, because a question about
+    /// the past can name things that no longer exist.
     pub fn unknown_name(&self, request: &RequestBody) -> Option<NotFound> {
         let (topic, partition, broker) = match request {
             RequestBody::Events(filter) => (
@@ -157,7 +161,7 @@ impl Monitor {
             .or_else(|| broker.and_then(|broker| self.unknown_broker(broker)))
     }
 
-    /// Returns the nearest names if the cluster has no such topic.
+    /// If the cluster has no topic with this name, returns a `NotFound` with similar names.
     pub fn unknown_topic(&self, name: &str) -> Option<NotFound> {
         let metadata = self.readings.metadata()?;
         if metadata.topics.values().any(|topic| topic.name == name) {

@@ -116,7 +116,8 @@ impl Monitor {
             .cloned()
             .unwrap_or_default();
 
-        // The answer has a column for it.
+        // Leave `retention.ms` out of the list of settings, because the answer has a column of its
+        // own for it.
         settings.remove(RETENTION_MS);
         TopicSize {
             name: topic.name.clone(),

@@ -9,8 +9,8 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition, has_same_brokers};
 use tanist_observe::readings::Readings;
 
-/// If two readings are further apart, a replica may have joined the ISR and become leader between
-/// them.
+/// Tanist counts unclean elections only between readings of the metadata that are at most this far
+/// apart. In a longer time, a replica may have joined the ISR and then become leader cleanly.
 const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// Counters of elections and ISR changes since this node started.
@@ -18,8 +18,8 @@ const READING_GAP_MAX: Duration = Duration::from_secs(5);
 pub struct ChangeCounts {
     pub leader_changes: u64,
     pub unclean_elections: u64,
-    /// How often each broker left ISRs after it was in all of them. A restart counts once, for any
-    /// number of replicas.
+    /// How often each broker has dropped out of ISRs after it had been in all of them. A restart
+    /// counts once, however many replicas the broker has.
     pub isr_shrinks: BTreeMap<BrokerId, u64>,
     last: Option<LastMetadata>,
 }
@@ -76,9 +76,11 @@ impl ChangeCounts {
     }
 }
 
-/// Returns whether the new leader was not in sync, and has replaced all replicas that were.
+/// Returns whether an election was unclean: the new leader was not in sync before, and none of the
+/// replicas that were in sync remains in the ISR.
 fn was_unclean(old: &Partition, new: &Partition, leader: BrokerId) -> bool {
-    // When a reassignment ends, a broker can join the ISR and become leader at the same moment.
+    // An election during a reassignment does not count as unclean. When a reassignment ends, a
+    // broker can join the ISR and become leader at the same moment.
     let is_moved = old.reassigning || !has_same_brokers(&old.replicas, &new.replicas);
     !old.isr.contains(&leader)
         && !old.elr.contains(&leader)
@@ -88,7 +90,8 @@ fn was_unclean(old: &Partition, new: &Partition, leader: BrokerId) -> bool {
 
 fn brokers_out_of_sync(metadata: &ClusterMetadata) -> BTreeSet<BrokerId> {
     let mut out_of_sync = BTreeSet::new();
-    // A replica that a reassignment adds is not in sync yet.
+    // Skip partitions that are being reassigned, because it is normal that their new replicas are
+    // not in sync yet.
     for partition in metadata
         .partitions
         .values()
@@ -107,8 +110,8 @@ fn brokers_out_of_sync(metadata: &ClusterMetadata) -> BTreeSet<BrokerId> {
     out_of_sync
 }
 
-/// Returns each partition that both have, in its old and its new state. Both maps are sorted, so
-/// one pass over each is enough.
+/// Returns each partition that exists in both `before` and `now`, in its old and its new state.
+/// Both maps are sorted, so one pass over each is enough.
 pub(super) fn partitions_in_both<'a>(
     before: &'a ClusterMetadata,
     now: &'a ClusterMetadata,

@@ -54,7 +54,8 @@ fn partition(fenced: BTreeSet<i32>) -> impl Strategy<Value = String> {
                     list(&replicas),
                     list(&isr)
                 ),
-                // The last replica to leave the ISR stays in it.
+                // No replica works, so the partition has no leader. Kafka never empties an ISR: its
+                // last member stays in it.
                 None => format!(
                     "led none of {0} isr {1} min {min_isr}",
                     list(&replicas),

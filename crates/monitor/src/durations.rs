@@ -31,8 +31,8 @@ pub struct DurationCounts {
 }
 
 impl DurationCounts {
-    /// Returns the mean of the durations that were added since an earlier copy. `None` if there are
-    /// none.
+    /// Returns the mean of the durations that were added since `earlier`, an older copy of this
+    /// histogram. Returns `None` if none were added.
     pub(super) fn mean_since(&self, earlier: Option<&Self>) -> Option<Duration> {
         let (count, sum) =
             earlier.map_or((0, Duration::ZERO), |earlier| (earlier.count, earlier.sum));
@@ -55,7 +55,8 @@ impl DurationCounts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub enum FailoverPhase {
-    /// From the broker's last sign of life until a majority agrees, without the wait for a person.
+    /// From the broker's last sign of life until a majority of the nodes agrees that it has failed.
+    /// The time spent waiting for a person is left out.
     Agree,
     /// Until two nodes have stored the plan.
     Commit,
@@ -65,7 +66,7 @@ pub enum FailoverPhase {
     Verify,
 }
 
-/// Adds the phases of a plan that has ended.
+/// Adds the duration of each phase of a finished plan to the histogram for that phase.
 pub(super) fn add_phases(
     phases: &mut BTreeMap<FailoverPhase, DurationCounts>,
     outcome: &Outcome,

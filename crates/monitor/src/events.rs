@@ -19,7 +19,8 @@ use tanist_model::operator::query::EventFilter;
 use tanist_model::operator::question::NamedPartition;
 use tanist_observe::readings::Readings;
 
-/// A broker that is cut off from the controllers can show a deleted topic for a long time.
+/// How long a deleted topic is remembered, so that it is not reported as new again. A broker that
+/// is cut off from the controllers can show a deleted topic for a long time.
 const DELETED_KEPT_FOR: Duration = Duration::from_hours(1);
 
 /// The parts of the cluster whose changes are recorded.
@@ -28,7 +29,8 @@ pub struct ClusterState {
     metadata: Arc<ClusterMetadata>,
     topic_settings: TopicSettings,
     controller: Option<ControllerId>,
-    /// Counted since this node started, so a saved state does not contain them.
+    /// How often the process of each broker has ended. The count begins when this node starts, so
+    /// it is not saved with the state.
     #[serde(skip)]
     ended_processes: BTreeMap<BrokerId, u64>,
     /// The brokers that have sent the metadata.
@@ -38,29 +40,33 @@ pub struct ClusterState {
     read_at: Timestamp,
 }
 
-/// Keeps a broker with old metadata from undoing what others have shown.
+/// Corrects readings of the metadata, so that a broker with old metadata cannot undo a change that
+/// other brokers have already shown.
 ///
-/// Each reading asks other brokers, and they learn of a change at different times. So a new topic
-/// can be missing in the next reading, and a deleted one can appear again. But a single broker
-/// never goes back, Kafka never uses the ID of a topic again, and it cannot remove partitions.
+/// Each reading asks different brokers, and brokers learn of a change at different times. So a new
+/// topic can be missing in the next reading, and a deleted one can appear again. The correction
+/// relies on three facts: the metadata of a single broker never goes back, Kafka never reuses the
+/// ID of a topic, and Kafka cannot remove partitions.
 #[derive(Debug, Default)]
 pub struct LateReadings {
     missing: BTreeMap<TopicId, MissingTopic>,
-    /// With the time of each deletion, and the brokers that have lacked the topic since.
+    /// The deleted topics, each with the time of its deletion and the brokers whose metadata has
+    /// lacked it since.
     deleted: BTreeMap<TopicId, (Timestamp, BTreeSet<BrokerId>)>,
 }
 
 #[derive(Debug)]
 struct MissingTopic {
     since: Timestamp,
-    /// The sources of the last reading with the topic, except those that have lacked it since. At
-    /// least one of them knew it.
+    /// The brokers that sent the last reading that contained the topic, and have not been asked
+    /// again. At least one of that reading's brokers knew the topic, so it is certainly deleted
+    /// once this set is empty.
     not_asked_again: BTreeSet<BrokerId>,
 }
 
 impl LateReadings {
-    /// Keeps the topics and partitions of `last` until they are certainly deleted, and keeps
-    /// deleted topics out.
+    /// Corrects the new reading in `state`. Adds the topics and partitions of `last` that it lacks,
+    /// unless they are certainly deleted. Removes topics that are known to be deleted.
     pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState) {
         let now = state.read_at;
         let topics = &state.metadata.topics;
@@ -68,8 +74,8 @@ impl LateReadings {
             if !topics.contains_key(id) {
                 lacking.extend(&state.sources);
             }
-            // If brokers show the topic again, they had only hidden it, because Tanist lacked the
-            // permission to describe it.
+            // If the same brokers that lacked the topic show it again, it was not deleted. They had
+            // only hidden it, because Tanist lacked the permission to describe it.
             let is_back = topics.contains_key(id) && state.sources.is_subset(lacking);
             !is_back && now.since(*at) < DELETED_KEPT_FOR
         });
@@ -97,7 +103,8 @@ impl LateReadings {
                 .not_asked_again
                 .retain(|broker| !state.sources.contains(broker));
 
-            // In a large cluster, it takes minutes until the same brokers are asked again.
+            // The topic also counts as deleted after a time limit. In a large cluster, it takes
+            // minutes until the brokers that knew the topic are asked again.
             let is_certain = missing.not_asked_again.is_empty()
                 || now.since(missing.since) >= METADATA_DELAY_MAX;
             if is_certain || new_names.contains(&topic.name) {
@@ -149,11 +156,11 @@ impl LateReadings {
     }
 }
 
-/// Counts how often the process of each broker has ended. Unlike a broker that pauses, it then
-/// refuses connections while it is fenced.
+/// Counts how often the process of each broker has ended. Tanist concludes this if a fenced broker
+/// refuses connections. A broker that only pauses does not refuse them.
 #[derive(Debug, Default)]
 pub(super) struct EndedProcesses {
-    /// The brokers that have accepted no connection since then.
+    /// The brokers whose process has ended, and that have accepted no connection since.
     ended: BTreeSet<BrokerId>,
     counts: BTreeMap<BrokerId, u64>,
 }
@@ -172,7 +179,8 @@ impl EndedProcesses {
 }
 
 impl ClusterState {
-    /// Takes what this node has not read since its start from an older state.
+    /// Copies the topic settings and the active controller from an older state, if this node has
+    /// not read them since its start.
     pub fn keep_unread_from(&mut self, older: &Self) {
         if self.topic_settings.is_empty() {
             self.topic_settings = Arc::clone(&older.topic_settings);
@@ -386,7 +394,7 @@ fn partition_changes(before: &ClusterMetadata, after: &ClusterMetadata) -> Vec<C
     found
 }
 
-/// Converts a sorted list of partitions.
+/// Turns a sorted list of partitions into ranges of partition numbers, by topic name.
 fn with_names(metadata: &ClusterMetadata, partitions: &[PartitionId]) -> RangesByTopic {
     let mut named = RangesByTopic::new();
     for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
@@ -402,7 +410,8 @@ fn with_names(metadata: &ClusterMetadata, partitions: &[PartitionId]) -> RangesB
     named
 }
 
-/// Compares the settings that are known before and after.
+/// Returns the changes of topic settings. It compares only settings whose value is known both
+/// before and after.
 fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange> {
     let mut found = Vec::new();
     for (id, settings) in after.topic_settings.iter() {
@@ -622,8 +631,9 @@ mod tests {
         );
     }
 
-    /// Each reading has its source and the partitions of t1. Returns the events, each with the
-    /// number of its reading.
+    /// Plays readings of the metadata, each given as the ID of the responding broker and the
+    /// partitions of the topic t1. Returns the resulting events, each with the number of its
+    /// reading.
     fn events_of(readings: &[(i32, &str)], seconds_between: u64) -> Vec<String> {
         let mut late = LateReadings::default();
         let mut last = state(BROKERS);
@@ -806,7 +816,8 @@ mod tests {
         fn past_state_is_reconstructed_from_events(
             mut history in prop::collection::vec(partitions(), 1..12)
         ) {
-            // Kafka cannot remove partitions.
+            // Sort the states by their number of partitions, because Kafka cannot remove
+            // partitions.
             history.sort_by_key(|text| text.lines().count());
             let states: Vec<ClusterState> =
                 history.iter().map(|text| state(&format!("{BROKERS}{text}"))).collect();

@@ -1,5 +1,5 @@
-//! Reads the position of every broker in the metadata log. The active controller knows it, and a
-//! broker forwards the question.
+//! Reads the position of every broker in the metadata log. Only the active controller knows these
+//! positions, so Tanist sends `DescribeQuorum` to a broker, which forwards it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,12 +14,14 @@ use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 
-/// After this time, a broker is asked in spite of its rate limit. Without a reading for 2 s, a node
-/// believes that it cannot reach the controller, and sends no failover.
+/// After this time without a `DescribeQuorum` request, the node sends one in spite of the brokers'
+/// rate limits. Without a reading for 2 s, a node believes that it cannot reach Kafka's active
+/// controller, and sends no failover.
 const READING_GAP_MAX: Duration = Duration::from_millis(700);
 
 impl<N: Network> Client<N> {
-    /// Reads the positions regularly, through one broker after the other.
+    /// Regularly reads the brokers' positions in the metadata log. The brokers take turns to
+    /// forward the request to the active controller.
     pub(super) async fn watch_metadata_lag(self: Arc<Self>) {
         let mut asked_at = self.network.now();
         for offset in 0.. {
@@ -56,7 +58,8 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Asks the first of these brokers. If it is slow, also asks the next one.
+    /// Asks the first of these brokers for all brokers' positions in the metadata log. If it is
+    /// slow or fails, also asks the next one.
     pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
         let mut remaining = brokers.into_iter();
         let mut replies = FuturesUnordered::new();
@@ -76,8 +79,9 @@ impl<N: Network> Client<N> {
 
             match reply {
                 Some(Some(Ok(Reply::Quorum(mut reading)))) => {
-                    // A combined node is a voter and a broker. A standby controller can be an
-                    // observer without being a broker.
+                    // Keep only the positions of brokers. The role in the quorum does not tell them
+                    // apart: a combined node is a voter and a broker, and a standby controller can
+                    // be an observer without being a broker.
                     let brokers = self.known.brokers();
                     reading.log_end_offsets.retain(|id, _| brokers.contains(id));
                     self.known.learn_log_followers(&reading);

@@ -23,7 +23,7 @@ type LastLogEndOffsets = BTreeMap<PartitionId, LastLogEndOffset>;
 #[derive(Debug, Clone, Copy)]
 struct LastLogEndOffset {
     end: LogEndOffset,
-    /// Whether the reading before has shown the same.
+    /// Whether the previous reading had the same log end offset and leader epoch.
     is_unchanged: bool,
 }
 
@@ -34,8 +34,8 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads the log end offsets of a broker regularly. If it has many replicas, the idle ones take
-    /// turns.
+    /// Reads the log end offsets of a broker regularly. If the broker has many replicas, each round
+    /// reads only some of the idle ones.
     pub(super) async fn watch_log_end_offsets(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_metadata().await;
         let mut unreadable_before = 0;
@@ -57,14 +57,17 @@ impl<N: Network> Client<N> {
             let leaderless = self.leaderless_logs(broker, &asked, reading.as_ref());
 
             if let Some(reading) = reading {
-                // Without a response, the same idle replicas have their turn again.
+                // Advance the round only after a response. If the broker does not respond, the next
+                // request asks for the same idle replicas again.
                 round = round.wrapping_add(1);
                 self.note_log_end_offsets(&asked, &reading, &mut last_ends);
                 let unreadable = asked.len().saturating_sub(reading.log_end_offsets.len());
                 self.network.report(Fact::Offsets(reading)).await;
 
-                // Replicas in a failed log directory have no log end offset. The regular reading of
-                // the directories would show the failure or the repair much later.
+                // Replicas in a failed log directory have no log end offset. So read the log
+                // directories now if more replicas lack one than before, or if all have one again.
+                // The regular reading of the directories would show the failure or the repair much
+                // later.
                 let is_repaired = unreadable == 0 && unreadable_before > 0;
                 if unreadable > unreadable_before || is_repaired {
                     self.known.count_request(broker, self.network.now());
@@ -83,8 +86,8 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns the replicas of the next round. Leaves out only those that are known to be idle and
-    /// healthy, and that no plan needs.
+    /// Returns the replicas whose log end offsets this round reads. A replica may skip a round only
+    /// if it is known to be idle and healthy, and no plan needs it.
     fn replicas_to_read(
         &self,
         broker: BrokerId,
@@ -197,15 +200,16 @@ impl<N: Network> Client<N> {
         let hosted: Vec<PartitionId> = partitions.into_iter().collect();
         let led = self.led_by(broker, &hosted);
 
-        // The regular probes give way to it, so the broker gets no more requests than otherwise.
+        // Count this request in the broker's rate limit. The regular probes then wait, so the
+        // broker gets no more requests in total.
         self.known.count_request(broker, self.network.now());
         if let Some(reading) = self.request_offsets(broker, hosted, led).await {
             self.network.report(Fact::Sample(reading)).await;
         }
     }
 
-    /// Reads log end offsets for a failover. Errors give an empty reading, so that it waits no
-    /// longer.
+    /// Reads the log end offsets of a follower for a failover. If a request fails, reports an empty
+    /// reading, so that the failover stops waiting for it.
     pub(super) async fn probe_fresh_log_end_offsets(
         &self,
         read: u64,
@@ -219,13 +223,15 @@ impl<N: Network> Client<N> {
                 .request_offsets(follower, partitions.clone(), led.clone())
                 .await;
             if response.is_none() {
-                // One broken connection must not hide a lag.
+                // Try once more. Otherwise, one broken connection could hide that this follower
+                // lags.
                 response = self
                     .request_offsets(follower, partitions, led.clone())
                     .await;
             }
 
-            // The records that only a leader has must be counted before the failover goes on.
+            // If the broker leads some of these partitions, report its offsets as a sample first.
+            // The records that only the leader has must be counted before the failover goes on.
             if let Some(response) = &response
                 && !led.is_empty()
             {
@@ -262,7 +268,8 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns the broker's response, or reports why there is none.
+    /// Requests log end offsets and high watermarks from a broker. If that fails, reports the error
+    /// and returns `None`.
     async fn request_offsets(
         &self,
         broker: BrokerId,
@@ -297,7 +304,8 @@ impl<N: Network> Client<N> {
             if self.network.now() >= dirs_due_at {
                 error = self.read_log_dirs(broker).await;
 
-                // The second reading comes soon, because rates need two.
+                // Start the long interval only after two successful readings in a row. The growth
+                // rate of a replica needs two readings, so the second one should come soon.
                 if error.is_none() && has_read_dirs {
                     dirs_due_at = due_at.plus(log_dirs_interval(self.known.hosted(broker).len()));
                 }
@@ -313,7 +321,7 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns the error that it has reported, if any.
+    /// Reads and reports the settings of a broker. If that fails, reports the error and returns it.
     pub(super) async fn read_broker_settings(&self, broker: BrokerId) -> Option<ProbeError> {
         let reply = self
             .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
@@ -333,8 +341,9 @@ impl<N: Network> Client<N> {
         None
     }
 
-    /// Reads a broker's settings for a step. Returns whether its throttle as a follower is lower
-    /// than at the last reading, and `false` without a response.
+    /// Reads a broker's settings for a step of a plan. Returns whether the broker's follower
+    /// replication throttle is lower than at the last reading. Returns `false` if the broker does
+    /// not respond.
     pub(crate) async fn has_lowered_throttle(self: &Arc<Self>, broker: BrokerId) -> bool {
         let reply = self
             .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
@@ -344,14 +353,16 @@ impl<N: Network> Client<N> {
         };
 
         let is_lower = self.known.learn_follower_throttle(broker, &settings);
-        // A step must not wait for room in the queue of facts.
+        // Report the settings from another task. The queue of observations may be full, and a step
+        // of a plan must not wait for it.
         let settings = Arc::new(settings);
         let fact = Fact::BrokerSettings { broker, settings };
         self.spawn(async move |client| client.network.report(fact).await);
         is_lower
     }
 
-    /// Returns the error that it has reported, if any.
+    /// Reads and reports the log directories of a broker. If that fails, reports the error and
+    /// returns it.
     async fn read_log_dirs(&self, broker: BrokerId) -> Option<ProbeError> {
         let error = match self.probe(broker, Purpose::LogDirs, Request::LogDirs).await {
             Ok(Reply::LogDirs(reading)) => {

@@ -13,18 +13,19 @@ use tanist_model::basics::ids::{BrokerId, TopicId};
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 
-/// A broker needs up to 70 ms for the settings of this many topics. All topics are read in each
-/// round, because invariant 8 can depend on the result.
+/// The most topics whose settings one request reads. A broker needs up to 70 ms for this many. Each
+/// round reads all topics, because Tanist needs their `min.insync.replicas` to keep a step from
+/// taking a partition below it (invariant 8).
 const TOPICS_PER_READING: usize = 250;
 
 impl<N: Network> Client<N> {
     /// Reads the settings of new topics at once. After a start, all topics are new.
     ///
-    /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
-    /// way to other requests, and pauses when a broker fails, which is just when the value is
-    /// needed. This one does neither. It is repeated with each reading of the metadata until a
-    /// broker has responded. A refusal is a response too, so a missing permission costs one
-    /// request.
+    /// A partition gets no fast failover while its `min.insync.replicas` is unknown. The regular
+    /// reading of the settings waits for other requests, and pauses when a broker fails, which is
+    /// just when the value is needed. This reading never waits. It is repeated with each reading of
+    /// the metadata until a broker has responded. A refusal is a response too, so a missing
+    /// permission costs only one request.
     pub(super) fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, metadata: &ClusterMetadata) {
         let new = self.known.take_new_topics(metadata);
         if new.is_empty() {
@@ -40,11 +41,13 @@ impl<N: Network> Client<N> {
         });
     }
 
-    /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
-    /// and the reassignments as soon as a partition has other replicas.
+    /// Regularly reads the reassignments in progress and the settings of topics. Settings that are
+    /// missing are read again soon. The reassignments are also read as soon as the replicas of a
+    /// partition change.
     ///
-    /// A throttle stops writes when a partition begins a new leader epoch, and an unknown one makes
-    /// the leader look cut off. So the settings of such a topic are read at once too.
+    /// The settings of a topic are also read at once if one of its partitions gets a new leader
+    /// epoch. A replication throttle can stop writes at that moment. If Tanist did not know the
+    /// throttle, the leader would look cut off from its followers.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
         let mut list_due_at = self.network.now();
         let mut settings_due_at = list_due_at;
@@ -57,7 +60,8 @@ impl<N: Network> Client<N> {
                     .known
                     .candidate_brokers(offset, &BTreeSet::new())
                     .into_iter()
-                    // A broker that lags would bring old settings back.
+                    // Prefer a broker that responds and has recent metadata. A broker that lags in
+                    // the metadata log would return old settings.
                     .min_by_key(|id| (!self.known.responds(*id), self.known.lags(*id, began)))
                 && self.known.takeover_remaining(began).is_zero()
             {
@@ -150,10 +154,11 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns why there are no settings, if there are none.
+    /// Reads and reports the settings of these topics. If a request fails, reports the error and
+    /// returns it.
     ///
-    /// The brokers after `broker` share the work if there are many topics. One alone would need two
-    /// seconds for 8,000.
+    /// If there are many topics, `broker` and the other healthy brokers take turns to describe
+    /// them. A single broker would need two seconds for 8,000 topics.
     async fn read_topic_settings(
         self: &Arc<Self>,
         broker: BrokerId,
@@ -191,12 +196,14 @@ impl<N: Network> Client<N> {
         None
     }
 
-    /// Stores and reports the settings of some topics. Returns those with a new throttle.
+    /// Stores and reports the settings of some topics. Returns the topics that have a new
+    /// replication throttle.
     pub(crate) fn learn_topic_settings(
         self: &Arc<Self>,
         settings: TopicSettings,
     ) -> BTreeSet<TopicId> {
-        // A topic only names the throttled replicas. Their limits are settings of the brokers.
+        // A topic's settings only say which replicas are throttled. The rates are settings of the
+        // brokers, so read those too if a topic has a new throttle.
         let newly_throttled = self.known.learn_topic_settings(&settings);
         if !newly_throttled.is_empty() {
             for broker in self.known.brokers() {
@@ -205,7 +212,8 @@ impl<N: Network> Client<N> {
             }
         }
 
-        // A step must not wait for room in the queue of facts.
+        // Report the settings from another task. The queue of observations may be full, and a step
+        // of a plan must not wait for it.
         let fact = Fact::TopicSettings {
             effective: Arc::new(settings.effective),
             own: Arc::new(settings.own),

@@ -1,7 +1,7 @@
 //! Reads the surviving replicas of partitions without a leader, so that people can recover them.
 //!
-//! Only a leader tells its epochs when asked. Other replicas reveal them in their response to a
-//! `Fetch`, one epoch at a time (`docs/internals/kafka-behaviour.md`).
+//! Only a leader responds to a direct question about its leader epochs. Other replicas reveal their
+//! epochs in the response to a `Fetch`, one epoch at a time (`docs/internals/kafka-behaviour.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub(super) struct LeaderlessLogs {
 }
 
 impl<N: Network> Client<N> {
-    /// Picks a broker's partitions without a leader from its response. `None` if it has none.
+    /// Selects the partitions in `asked` that have no leader, and adds the log end offsets from the
+    /// broker's response. Returns `None` if the broker has no replica of such a partition.
     pub(super) fn leaderless_logs(
         &self,
         broker: BrokerId,
@@ -70,8 +71,9 @@ impl<N: Network> Client<N> {
         for (id, epoch) in logs.epochs {
             let earlier = known.get(&id).filter(|(read_in, _)| *read_in == epoch);
             let Some(log_end_offsets) = &logs.log_end_offsets else {
-                // A broker that is slow for a moment still has its replica. If that were forgotten,
-                // a plan would elect a worse one, and Kafka would erase the better one.
+                // The broker has not responded, so keep its earlier response. A broker that is slow
+                // for a moment still has its replica. If Tanist forgot that replica, a recovery
+                // could elect a worse one, and Kafka would erase the better one.
                 replicas.insert(
                     id,
                     earlier
@@ -84,7 +86,8 @@ impl<N: Network> Client<N> {
                 replicas.insert(id, (epoch, ReplicaResponse::NoResponse));
                 continue;
             };
-            // A broker that knows another epoch may still fetch or accept records.
+            // Skip the replica if its broker has applied another leader epoch than the metadata
+            // shows. The broker may still fetch or accept records, so its log can change.
             if log_end_offset
                 .leader_epoch
                 .is_some_and(|applied| applied != epoch)
@@ -119,7 +122,8 @@ impl<N: Network> Client<N> {
         replicas
     }
 
-    /// Runs all searches together, with one request for each round. Leaves out those that fail.
+    /// Searches the newest leader epoch of each of these replicas of a broker. All searches share
+    /// one request per round. A replica whose search fails is missing in the result.
     async fn search_epochs(
         &self,
         broker: BrokerId,
@@ -163,7 +167,9 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Without a response, the transactions stay unknown until the next round, and plans say so.
+    /// Reads the open transactions of those `replicas` for which they are not known yet. If the
+    /// broker does not respond, they stay unknown until the next round, and a recovery plan says
+    /// that they are unknown.
     async fn add_open_transactions(&self, broker: BrokerId, replicas: &mut KnownReplicas) {
         let described: Vec<PartitionId> = replicas
             .iter()
@@ -189,20 +195,22 @@ impl<N: Network> Client<N> {
     }
 }
 
-/// A binary search for the newest epoch of a log. A replica tells the end of every epoch up to that
-/// one, and refuses all later ones.
+/// A binary search for the newest leader epoch in a replica's log. A replica tells the end offset
+/// of every epoch up to its newest one, and refuses the request for any later epoch.
 #[derive(Debug)]
 struct EpochSearch {
     present_epoch: LeaderEpoch,
-    /// What is known so far. Its `last_epoch` is the highest one whose end the replica has told.
+    /// What the search has found out about the replica so far. `last_epoch` is the highest epoch
+    /// whose end offset the replica has told.
     replica: SurvivingReplica,
-    /// The lowest epoch that is known to be newer than the log.
+    /// The lowest leader epoch that is known to be newer than all epochs in the log.
     too_new: i32,
     has_epoch_start: bool,
 }
 
 impl EpochSearch {
-    /// No log contains the present epoch, because it has had no leader.
+    /// Begins a search among the epochs before `present_epoch`. The partition has had no leader in
+    /// `present_epoch`, so no log contains that epoch.
     fn new(broker: BrokerId, present_epoch: LeaderEpoch, log_end_offset: Offset) -> Self {
         Self {
             present_epoch,
@@ -214,7 +222,8 @@ impl EpochSearch {
                 high_watermark: Offset(0),
                 open_transactions: None,
             },
-            // An empty log must rank last, even if it has led for a moment.
+            // An empty log gets no epoch, so that it ranks last among the replicas, even if its
+            // broker has led the partition for a moment.
             too_new: if log_end_offset == Offset(0) {
                 0
             } else {
@@ -224,19 +233,21 @@ impl EpochSearch {
         }
     }
 
-    /// Returns the epoch whose end is needed next, or `None` when the replica is known.
+    /// Returns the leader epoch whose end offset the search needs next, or `None` if the search is
+    /// complete.
     fn next_question(&self) -> Option<LeaderEpoch> {
         let lowest_open = self.replica.last_epoch.map_or(0, |epoch| epoch.0 + 1);
         if lowest_open < self.too_new {
             return Some(LeaderEpoch(lowest_open.midpoint(self.too_new)));
         }
 
-        // The last epoch begins where the one before ends.
+        // The newest epoch is known. To learn where it begins, ask where the epoch before it ends.
         let last = self.replica.last_epoch?;
         (last.0 > 0 && !self.has_epoch_start).then_some(LeaderEpoch(last.0 - 1))
     }
 
-    /// Takes the response to the next question. `None` means that the epoch is newer than the log.
+    /// Takes the replica's response about the epoch that `next_question` has returned. `None` means
+    /// that this epoch is newer than all epochs in the log.
     fn take_response(&mut self, response: Option<FetchedEpochEnd>) {
         let Some(asked) = self.next_question() else {
             return;

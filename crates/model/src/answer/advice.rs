@@ -22,13 +22,14 @@ use crate::kafka::timeouts::BrokerTimeout;
 pub struct AdviceView {
     /// When the node answered, in milliseconds since 1970 UTC.
     pub now_wall_ms: u64,
-    /// What clients feel now. This comes before all advice.
+    /// The partitions that do not serve their clients now. These problems are shown before all
+    /// advice.
     pub impacts: Vec<Impact>,
-    /// The risks that need a person soon and that no change below removes.
+    /// The risks that a person must look at soon, and that no change in `advice` removes.
     pub urgent: Vec<RiskOfCluster>,
-    /// What to do first comes first.
+    /// The advice, with the most important one first.
     pub advice: Vec<Advice>,
-    /// How many more topics have problems of the same kinds.
+    /// How many more topics have the same kinds of problems, but are not listed in `advice`.
     pub more_topics: u32,
     pub unchecked: Option<UncheckedLoad>,
     /// The timeouts that Tanist recommends for lost hosts, with the brokers' values.
@@ -47,7 +48,8 @@ pub struct Advice {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UncheckedLoad {
-    /// While these brokers are down, the others have more load than usual.
+    /// These brokers are down. The other brokers have more load than usual meanwhile, so Tanist
+    /// does not judge the balance.
     BrokersDown(BTreeSet<BrokerId>),
 }
 
@@ -57,7 +59,8 @@ pub enum UncheckedLoad {
 pub enum Problem {
     /// A broker stays down, so this many partitions lack a replica. All of them have a leader.
     DeadBroker { broker: BrokerId, partitions: u32 },
-    /// One broker has much more load than the others: its share of the mean, in percent.
+    /// One broker has much more load than the others. The figures are its load in percent of the
+    /// mean, before and after the change.
     UnevenLoad {
         goal: Goal,
         before_percent: u64,
@@ -66,7 +69,7 @@ pub enum Problem {
     /// Partitions have several replicas in one rack although another rack has none.
     SharedRack {
         partitions: u32,
-        /// So many of them have all replicas in one rack.
+        /// How many of these partitions have all their replicas in one rack.
         one_rack: u32,
     },
     FewReplicas {
@@ -79,9 +82,11 @@ pub enum Problem {
     },
     /// Kafka may elect a leader that lacks records.
     UncleanElections { topic: TopicName, partitions: u32 },
-    /// A write with `acks=all` succeeds when a single replica has it, although there are others.
+    /// A write with `acks=all` succeeds as soon as a single replica has it, although the topic has
+    /// more replicas.
     OneConfirmation { topic: TopicName, replicas: u32 },
-    /// Brokers have often paused for longer than Kafka waits, and then continued without a restart.
+    /// These brokers have often paused for longer than this timeout of Kafka, and have then
+    /// continued without a restart.
     ShortTimeout {
         timeout: KafkaTimeout,
         brokers: BTreeSet<BrokerId>,
@@ -97,7 +102,7 @@ pub struct HotPartition {
     pub topic: String,
     pub number: i32,
     pub goal: Goal,
-    /// The partition's share of a broker's mean load.
+    /// The partition's load, in percent of the mean load of a broker.
     pub percent: u64,
 }
 
@@ -115,7 +120,8 @@ pub enum Remedy {
         request: ChangeRequest,
         refusal: ChangeRefusal,
     },
-    /// Tanist cannot change the setting, because Kafka reads it only when it starts.
+    /// An operator should raise this timeout. Tanist cannot do it, because Kafka reads the setting
+    /// only when it starts.
     LongerTimeout {
         timeout: KafkaTimeout,
         #[serde(with = "Millis", rename = "raise_by_ms")]
@@ -147,15 +153,15 @@ impl KafkaTimeout {
     }
 }
 
-/// What should be even among the brokers.
+/// A kind of load that should be spread evenly over the brokers.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Goal {
-    /// From producers and from leaders.
+    /// The bytes that a broker receives from producers, and as a follower from leaders.
     BytesIn,
-    /// To consumers and to followers.
+    /// The bytes that a broker sends to consumers and to followers.
     BytesOut,
     Disk,
     /// The number of partitions that a broker leads.

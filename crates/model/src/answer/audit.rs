@@ -27,16 +27,17 @@ pub struct RecordList {
     pub entries: Vec<AuditEntry>,
     /// How the node understood the times of the search.
     pub period: Option<Period>,
-    /// The times before restores and recoveries that touch the period. Their records are lost.
+    /// The parts of the searched period whose audit records are lost, because the trio was restored
+    /// from a backup or recovered afterwards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<Period>,
-    /// How many routine records match too.
+    /// How many routine records also match the search, but are not listed.
     pub hidden: u64,
     /// How many records the node could not read. They may match too.
     pub unreadable: u64,
-    /// If no searched record has the requested kind: the kinds that they have.
+    /// The kinds of the searched records. It is filled only if none of them has the requested kind.
     pub other_kinds: Vec<String>,
-    /// The search that continues this one. `None` if this one is complete.
+    /// The search that returns the next page of results. `None` if there are no more results.
     pub next: Option<AuditSearch>,
 }
 
@@ -52,7 +53,8 @@ impl Body {
             Self::Alert { alert } => alert.level == AlertLevel::Information,
             Self::Review(review) => !review.is_doubt(),
             Self::BrokerChanged { transition, .. } => *transition != Transition::CanaryFailed,
-            // Without a duration, this is the first record with this reason.
+            // A duration of zero marks the first record with this reason. Show that record, unless
+            // the reason needs no action.
             Self::InactionRepeated { why, duration, .. } => {
                 !duration.is_zero() || needs_no_action(why)
             }
@@ -109,14 +111,16 @@ impl Body {
             | Self::AlertEnded { .. }
             | Self::IncidentClosed { .. }
             | Self::Change(_) => None,
-            // For example, a broker has failed, or a file has changed.
+            // Neither a person nor Tanist is known to have caused the other records. For example, a
+            // broker has failed, or a file has changed.
             _ => return None,
         };
 
         Some(person.map_or("Tanist", |person| person.0.as_str()))
     }
 
-    /// Returns whether this person did it, or is among those whose requests were refused.
+    /// Returns whether this person has caused the audit record, or whether the record lists a
+    /// refused request of theirs.
     pub fn involves_person(&self, wanted: &str) -> bool {
         if let Self::RequestsRefused { batch, .. } = self {
             return batch
@@ -131,7 +135,8 @@ impl Body {
             .is_some_and(|who| wanted.eq_ignore_ascii_case(who))
     }
 
-    /// Returns whether the broker has failed, gains or loses something, or is worked on.
+    /// Returns whether this audit record concerns the broker: the broker has failed, gains or loses
+    /// replicas or leadership, or somebody works on it.
     pub fn involves_broker(&self, wanted: BrokerId) -> bool {
         match self {
             Self::MaintenanceBegan { brokers, .. } | Self::MaintenanceEnded { brokers, .. } => {
@@ -169,7 +174,9 @@ impl Body {
     pub fn involves_topic(&self, wanted: &TopicName) -> bool {
         match self {
             Self::Decided(decision) => {
-                // For a finding, the snapshot also has an unrelated partition that the guard needs.
+                // If the decision is about a failed broker, skip the partitions without a replica
+                // on that broker. The snapshot also contains an unrelated partition, which only the
+                // guard needs.
                 let failed = decision.finding.as_ref().map(|finding| finding.broker);
                 let metadata = &decision.snapshot.metadata;
                 let moved = actions(decision)

@@ -16,8 +16,8 @@ use crate::operator::query::Traffic;
 pub struct CapacityView {
     #[serde(flatten)]
     pub traffic: Traffic,
-    /// A forecast needs the traffic of a whole day. This is the time that the node must still
-    /// measure, if any.
+    /// How much longer the node must measure before it can forecast, which needs the traffic of a
+    /// whole day. `None` if it has measured long enough.
     #[serde(with = "OptionalMillis", rename = "known_in_ms")]
     pub known_in: Option<Duration>,
     /// The disk that fills up first comes first. Without a forecast, the fullest one does.
@@ -50,7 +50,8 @@ impl DiskView {
 /// What becomes of a disk at the mean traffic of the last one or two days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskFilling {
-    /// The used share when Kafka deletes as much as arrives. `None` if something grows forever.
+    /// How full the disk is, in percent, once Kafka deletes as much data as arrives. `None` if some
+    /// data grows forever.
     pub percent_then: Option<u16>,
     /// `None` if the disk does not fill up.
     #[serde(with = "OptionalMillis", rename = "full_after_ms")]
@@ -62,9 +63,9 @@ pub struct DiskFilling {
 pub struct TopicSize {
     pub name: String,
     pub partitions: u32,
-    /// Of all replicas.
+    /// The total size of all replicas of the topic.
     pub bytes: u64,
-    /// From producers, at present.
+    /// The bytes per second that producers write to the topic at present.
     pub bytes_in_per_s: u64,
     /// Whether Tanist has read the settings of the topic. That needs the `DescribeConfigs`
     /// permission.

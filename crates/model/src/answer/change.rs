@@ -38,20 +38,20 @@ pub struct ChangeSummary {
     pub seconds_left: Option<u64>,
     /// How many partitions still have to be reassigned, and how many there are in all steps.
     pub reassigning: Option<(u32, u32)>,
-    /// Why Tanist cannot do now what the status says, such as stop the reassignments of a paused
-    /// change.
+    /// Why Tanist cannot act on the change's status at the moment. For example, it cannot yet stop
+    /// the reassignments of a paused change.
     pub waits: Option<ChangeWait>,
     /// The reassignment throttle, if Tanist has lowered it because other replicas had fallen
     /// behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
-    /// Whether an AI assistant has suggested it in the name of this person.
+    /// Whether an AI assistant has suggested the change in the name of the person in `by`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_assistant: bool,
     /// The newer change for the same request, if the plan of this one was out of date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<ChangeId>,
-    /// How many records its elections have deleted at least.
+    /// A lower bound for the records that the elections of this change have deleted.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub deleted_records: u64,
 }
@@ -64,21 +64,23 @@ pub enum ChangeWait {
     ObserveOnly,
     /// Somebody has paused Tanist.
     TanistPaused,
-    /// Only one change moves partitions at a time. A topic also gets more partitions and another
-    /// replication factor one after the other.
+    /// The change waits for this other change. Only one change moves partitions at a time. Changes
+    /// of a topic's partition count and of its replication factor also run one after the other.
     OtherChange(ChangeId),
-    /// Kafka is moving replicas of the topic that gets more partitions.
+    /// The change adds partitions to a topic, and waits until Kafka has finished moving that
+    /// topic's replicas.
     Reassignment,
     /// These brokers have just failed, and their failover may not be over.
     RecentFailure(BTreeSet<BrokerId>),
     /// The guard holds the next step back.
     Held(Inaction),
-    /// The language model holds the change against the house rules.
+    /// The change waits until the language model has checked it against the house rules.
     Review,
 }
 
 impl ChangeSummary {
-    /// The brokers because of which the running change may move no leader.
+    /// Returns the followers for which the guard holds back the elections of this running change.
+    /// `None` if the change does not wait for such followers.
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         match &self.waits {
             Some(ChangeWait::Held(why)) => why.blocking_followers(),
@@ -91,18 +93,21 @@ impl ChangeSummary {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeView {
     pub summary: ChangeSummary,
-    /// After the last step, it has the real leaders instead of the planned ones.
+    /// The plan of the change. After the last step, it shows the real leaders instead of the
+    /// planned ones.
     pub plan: Arc<ChangePlan>,
-    /// The change whose plan was out of date, with this plan. This one replaces it.
+    /// The earlier change that this one replaces because its plan was out of date, together with
+    /// that old plan.
     pub replaces: Option<(ChangeId, Arc<ChangePlan>)>,
-    /// The other open changes that concern a topic of this one. Empty once this one has begun.
+    /// The other open changes that concern one of this change's topics. Empty once this change has
+    /// begun.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overlaps: Vec<ChangeId>,
     /// The topics that the plans mention.
     pub topics: BTreeMap<TopicId, Topic>,
     /// What the change has done. Tanist measures it some minutes after the end.
     pub effect: Option<ChangeEffect>,
-    /// What the language model says about its first step.
+    /// The language model's review of the change's first step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub review: Option<Box<Review>>,
 }

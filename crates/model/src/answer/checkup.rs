@@ -16,8 +16,8 @@ use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::timeouts::BrokerTimeout;
 use crate::settings::mode::Mode;
 
-/// What Tanist can do on this cluster with these settings. All of it comes from Kafka's responses,
-/// never from a change.
+/// What Tanist can do on this cluster with these settings. Tanist finds all of it out from Kafka's
+/// responses, without changing the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Checkup {
     pub cluster: String,
@@ -28,13 +28,13 @@ pub struct Checkup {
     pub brokers: usize,
     /// Topics that the user may see.
     pub topics: usize,
-    /// The partitions of the broker that has the most replicas. The more there are, the longer
-    /// clients wait.
+    /// How many replicas the broker with the most replicas has. The more there are, the longer
+    /// clients wait after it fails.
     pub partitions_per_broker: u64,
     /// `None` if the partitions are not known.
     pub reading_load: Option<ReadingLoad>,
-    /// Whether no other broker could lead after a failure: there is none, or each partition has a
-    /// single replica.
+    /// Whether no other broker could take over after a failure, because the cluster has only one
+    /// broker or each partition has only one replica.
     pub lacks_other_replicas: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
     #[serde(default)]
@@ -51,7 +51,7 @@ pub struct Checkup {
     pub access: BTreeMap<Ability, Access>,
     /// Operations on the cluster that the user may perform although Tanist never does.
     pub unneeded_permissions: Vec<String>,
-    /// The same for topics.
+    /// Operations on topics that the user may perform although Tanist never does.
     pub unneeded_topic_permissions: Vec<String>,
     /// The settings that decide what Tanist does after a failure.
     pub settings: CheckupSettings,
@@ -81,9 +81,10 @@ pub enum AddressProblem {
 /// The estimated CPU time that a trio costs an average broker, in thousandths of a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadingLoad {
-    /// If no partition gets records, and the metadata does not change.
+    /// The load if no partition gets records, and the metadata does not change.
     pub idle_permille: u32,
-    /// If each partition gets a record in five minutes, and topics come and go.
+    /// The load if each partition gets a record at least every five minutes, and topics are often
+    /// created and deleted.
     pub busy_permille: u32,
 }
 
@@ -111,7 +112,8 @@ pub enum ModeSource {
     /// There is neither a settings file nor a running node.
     Default,
     SettingsFile,
-    /// A node runs here. People can change its mode without editing the file.
+    /// The mode comes from the node that runs here. It can differ from the settings file, because
+    /// people can change the mode without editing the file.
     RunningNode,
 }
 
@@ -191,7 +193,7 @@ impl Ability {
         Self::CompareReplicas,
     ];
 
-    /// Returns the operation and the resource of the ACL that it needs.
+    /// Returns the operation and the resource of the ACL that this ability needs.
     pub fn permission(self) -> (&'static str, &'static str) {
         match self {
             Self::ReadMetadata | Self::ReadLogEndOffsets => ("Describe", "all topics"),
@@ -208,7 +210,8 @@ impl Ability {
         }
     }
 
-    /// Returns whether only `tanist change`, `tanist recover` or the repair of replicas needs it.
+    /// Returns whether this ability is needed only by `tanist change`, `tanist recover` or the
+    /// repair of replicas.
     pub fn is_only_for_changes(self) -> bool {
         matches!(
             self,
@@ -220,7 +223,7 @@ impl Ability {
         )
     }
 
-    /// Returns whether failovers work without it.
+    /// Returns whether failovers work without this ability.
     fn is_optional(self) -> bool {
         self.is_only_for_changes() || self == Self::ReadTopicSettings
     }
@@ -260,7 +263,8 @@ impl Checkup {
         missing.map(|(ability, _)| *ability)
     }
 
-    /// Returns whether Kafka is known to allow this. An unchecked ability counts as not allowed.
+    /// Returns whether Kafka is known to allow this ability. An ability that was not checked counts
+    /// as not allowed.
     pub fn may(&self, ability: Ability) -> bool {
         self.access.get(&ability) == Some(&Access::Allowed)
     }

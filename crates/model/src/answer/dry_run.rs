@@ -31,11 +31,13 @@ pub struct WhatIfView {
     pub fault: BrokerFailure,
     pub basis: ForecastBasis,
     pub kafka_alone: FailureForecast,
-    /// If Tanist's plans run, also those that it would only record or that need an approval.
+    /// The forecast if Tanist's plans run. It assumes that even those plans run that Tanist would
+    /// only record, or that need an approval.
     pub with_tanist: FailureForecast,
-    /// `None` if no partition waits and then accepts writes again.
+    /// How long running producers would wait. `None` if no partition is interrupted and then
+    /// accepts writes again.
     pub applications: Option<ApplicationWait>,
-    /// The times behind `applications`, for each kind of client.
+    /// How long each kind of client would wait. `applications` is derived from these times.
     pub outage: Option<Outlook>,
     /// When Tanist would run `isolate.command` by itself.
     #[serde(with = "OptionalMillis", rename = "isolates_after_ms")]
@@ -44,29 +46,33 @@ pub struct WhatIfView {
     /// Tanist's nodes that fail too, according to `node.shares_host_with`. The forecast assumes
     /// that all others go on. `None` if the failure concerns only brokers, and not their hosts.
     pub lost_nodes: Option<BTreeSet<NodeId>>,
-    /// How many in-sync replicas are so new that their log end offsets are not known. The forecast
-    /// takes them to be as long as the others.
+    /// For how many in-sync replicas Tanist has no recent log end offset, for example because they
+    /// are new. The forecast assumes that their logs are as long as those of the other replicas.
     pub unread_replicas: usize,
-    /// One for each failed broker that works now, in the order in which Tanist would decide.
+    /// One decision for each broker that works now and is assumed to fail, in the order in which
+    /// Tanist would decide.
     pub decisions: Vec<ForecastDecision>,
-    /// The largest groups come first. Large clusters have more groups than the answer lists.
+    /// The new leaders, for groups of partitions that have the same old and new leaders. The
+    /// largest groups come first. In a large cluster, the list leaves out some groups.
     pub leaders: Vec<NewLeaders>,
     pub brokers: Vec<BrokerForecast>,
     /// The names of the topics in this answer.
     pub topics: BTreeMap<TopicId, String>,
-    /// How many partitions the topics have in which Kafka keeps groups and transactions.
+    /// The number of partitions of the internal topics in which Kafka stores consumer groups and
+    /// transactions.
     #[serde(default)]
     pub coordinator_partitions: TopicCounts,
     pub review: Option<Box<Review>>,
 }
 
-/// How long running producers with default timeouts wait for the partitions that do not stop.
+/// How long running producers with default timeouts wait after a failure, for the partitions that
+/// then accept writes again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApplicationWait {
-    /// If no person does anything.
+    /// The wait if no person intervenes.
     pub expected: Outage,
     pub kafka_alone: Outage,
-    /// If Tanist's plans run.
+    /// The wait if Tanist's plans run.
     pub with_tanist: Outage,
 }
 
@@ -76,8 +82,8 @@ pub struct ForecastBasis {
     /// When the snapshot was taken, in milliseconds since 1970 UTC.
     pub wall_ms: u64,
     pub mode: Mode,
-    /// Partitions that accept no writes already. The forecast counts them only if they become
-    /// worse.
+    /// The partitions that refuse writes even before the failure. The forecast counts them only if
+    /// the failure makes them worse.
     pub stopped: TopicCounts,
     pub unknown: BTreeSet<UnknownFact>,
     /// The throttle that would keep followers from fetching from new leaders. The times of the
@@ -86,18 +92,22 @@ pub struct ForecastBasis {
     pub throttle: Option<TightThrottle>,
 }
 
-/// Something that a forecast needs and does not know. More partitions can then stop than it says.
+/// A fact that a forecast needs, but that Tanist does not know. The failure can then stop more
+/// partitions than the forecast says.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UnknownFact {
     /// The metadata is too old.
     Metadata,
     MinIsr,
-    /// Which controllers Kafka has, and so whether they fail with the brokers.
+    /// It is not known which controllers Kafka has, and so whether controllers fail together with
+    /// the brokers.
     Controllers,
-    /// The racks of these brokers, and so whether they fail with a rack.
+    /// The racks of these brokers are not known, so it is not known whether they fail together with
+    /// a rack.
     Racks(BTreeSet<BrokerId>),
-    /// What happens to these partitions, of which a failed broker has replicas.
+    /// An ACL hides these partitions from Tanist, and a failed broker has replicas of them. It is
+    /// not known what happens to them.
     HiddenPartitions(HiddenPartitions),
 }
 
@@ -108,13 +118,14 @@ pub enum ControllersAfter {
     KeepMajority,
     /// A failed broker is also the active controller. The others first elect a new one.
     ElectAnother,
-    /// As `ElectAnother`, but the brokers forward Tanist's requests to the silent controller until
-    /// Kafka has replaced the leaders itself.
+    /// A failed broker is also the active controller, and the others elect a new one. But the
+    /// brokers keep forwarding Tanist's requests to the silent controller until Kafka has replaced
+    /// the leaders itself.
     ForwardingBlocked,
-    /// Failed brokers are also controllers, and too few others are left.
+    /// Some failed brokers are also controllers, and the remaining controllers are no majority.
     LoseMajority,
-    /// Kafka does not say in which racks and on which machines the controllers are that are not
-    /// brokers. The forecast assumes that they go on.
+    /// Some controllers are not brokers, and Kafka does not tell their racks or machines. The
+    /// forecast assumes that these controllers keep running.
     Unknown,
 }
 
@@ -125,7 +136,8 @@ pub struct ForecastDecision {
     pub conclusion: DecisionSummary,
     /// The partitions that would get no fast failover.
     pub left_in_isr: Vec<LeftInIsr>,
-    /// Only if details were requested, and only for the first brokers of a large failure.
+    /// The whole plan. It is present only if details were requested. If many brokers fail, only the
+    /// first ones have it.
     pub plan: Option<Plan>,
 }
 
@@ -152,12 +164,13 @@ pub enum ActionSummary {
     DoesNotNotice,
 }
 
-/// Partitions that have the same leader now and after the failure.
+/// A group of partitions that share their present leader, and would also share their leader after
+/// the failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewLeaders {
     pub partitions: PartitionSet,
     pub now: BrokerId,
-    /// `None` means no leader.
+    /// The leader after the failure if Kafka is left alone. `None` if there would be no leader.
     pub kafka_alone: Option<BrokerId>,
     pub with_tanist: Option<BrokerId>,
     /// The eligible replicas with their scores, the best first.
@@ -199,11 +212,13 @@ pub enum BrokerFate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LeaderLoad {
     pub partitions: u32,
-    /// What clients write to them. `None` until the log directories were read twice.
+    /// The bytes per second that clients write to the partitions that the broker leads. `None`
+    /// until its log directories were read twice.
     pub bytes_in_per_s: Option<u64>,
 }
 
-/// The failure of each broker and of each rack.
+/// The answer to `tanist whatif --all`: one forecast for the failure of each broker and of each
+/// rack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SingleFailuresView {
     pub fault: BrokerFailure,
@@ -218,9 +233,9 @@ pub struct SingleFailure {
     pub failed: FailureTarget,
     /// How many partitions have no leader that clients can reach.
     pub offline: u32,
-    /// How many others refuse writes with `acks=all`.
+    /// How many partitions have a reachable leader, but refuse writes with `acks=all`.
     pub under_min_isr: u32,
-    /// Whether both numbers leave out partitions that an ACL hides.
+    /// Whether `offline` and `under_min_isr` leave out partitions that an ACL hides from Tanist.
     #[serde(default)]
     pub has_hidden_partitions: bool,
     /// How many partitions the failed brokers lead.
@@ -237,7 +252,8 @@ pub struct ReplayView {
     pub question: Replay,
     /// The oldest comes first.
     pub decisions: Vec<ReplayedDecision>,
-    /// Only if `detect.timeout` was set to another value, and the broker was silent.
+    /// How long the broker did not respond. Present only if the replay tries another
+    /// `detect.timeout`, and the broker was silent.
     pub silence: Option<Silence>,
     pub topics: BTreeMap<TopicId, String>,
 }
@@ -248,7 +264,8 @@ pub struct ReplayedDecision {
     pub record: RecordIndex,
     pub wall_ms: u64,
     pub recorded: DecisionSummary,
-    /// `None` if the result is the same, or if `timeout_effect` rules out a comparison.
+    /// How the replayed decision differs from the recorded one. `None` if they are the same, or if
+    /// `timeout_effect` says that they cannot be compared.
     pub difference: Option<ReplayDifference>,
     /// `None` if the tried `detect.timeout` does not concern this decision.
     pub timeout_effect: Option<TimeoutEffect>,
@@ -260,11 +277,13 @@ pub struct ReplayedDecision {
 pub enum TimeoutEffect {
     Sooner,
     Later,
-    /// The broker responds in time, so Tanist does not make this decision.
+    /// The broker responds again within the tried timeout, so Tanist would not make this decision.
     NotMade,
-    /// The audit records do not show whether Tanist makes this decision.
+    /// The audit records do not show whether Tanist would make this decision with the tried
+    /// timeout.
     Unknown,
-    /// It follows a decision that is `NotMade` or `Unknown`, so its evidence does not apply.
+    /// An earlier decision is `NotMade` or `Unknown` with the tried timeout. The evidence of this
+    /// later decision then no longer applies, so it is not replayed.
     NotReplayed,
 }
 
@@ -295,7 +314,8 @@ pub struct OtherLeaders {
     pub again: Option<BrokerId>,
 }
 
-/// How long a broker did not respond, compared with two timeouts.
+/// How long a broker did not respond, together with the recorded and the tried value of
+/// `detect.timeout`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Silence {
     pub broker: BrokerId,
@@ -325,7 +345,8 @@ pub enum ReplayRefusal {
     /// The settings of this decision are not among the audit records, or this version of Tanist
     /// does not know them.
     SettingsUnknown(RecordIndex),
-    /// The setting does not exist, or the audit records cannot show its effect.
+    /// A replay cannot try this setting: it does not exist, or the audit records cannot show its
+    /// effect.
     CannotTry {
         name: String,
         possible: Vec<String>,
@@ -367,8 +388,8 @@ impl ForecastBasis {
 }
 
 impl WhatIfView {
-    /// Returns the reaction that people most need to know: first one that keeps a plan from
-    /// running. `None` if Tanist has nothing to decide.
+    /// Returns the most important of Tanist's reactions to the failed brokers. A reaction that
+    /// keeps a plan from running ranks first. Returns `None` if Tanist has nothing to decide.
     pub fn reaction(&self) -> Option<&ActionSummary> {
         let rank = |reaction: &&ActionSummary| match reaction {
             ActionSummary::DoesNotAct(Inaction::Held(_) | Inaction::BrokersTooSlow)
@@ -392,7 +413,8 @@ impl WhatIfView {
         }
     }
 
-    /// Returns `true` if it is known that no further partition stops.
+    /// Returns `true` if the forecast is complete, and the failure would stop no partition that
+    /// works now.
     pub fn is_safe(&self) -> bool {
         !self.expected().stops_writes() && self.basis.is_complete()
     }
@@ -436,7 +458,8 @@ impl Silence {
 }
 
 impl ReplayView {
-    /// Returns `false` if a decision differs although its settings are the recorded ones.
+    /// Returns `false` if a replayed decision differs from the recorded one although both had the
+    /// same settings.
     pub fn is_repeatable(&self) -> bool {
         let mut differences = self
             .decisions

@@ -26,7 +26,8 @@ pub struct ClusterEvent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterChange {
-    /// The node has started. The other changes of this moment happened since `last_seen_wall_ms`.
+    /// This Tanist node has started. The other events with the same time happened at some point
+    /// since `last_seen_wall_ms`, while the node was down.
     Started {
         last_seen_wall_ms: Option<u64>,
     },
@@ -35,7 +36,7 @@ pub enum ClusterChange {
         from: ControllerId,
         to: ControllerId,
     },
-    /// `None` stands for a broker that is not registered.
+    /// The state of a broker has changed. `None` stands for a broker that is not registered.
     Broker {
         broker: BrokerId,
         from: Option<BrokerState>,
@@ -45,7 +46,7 @@ pub enum ClusterChange {
     BrokerEnded {
         broker: BrokerId,
     },
-    /// `None` stands for no leader.
+    /// The leader of these partitions has changed. `None` stands for no leader.
     Leaders {
         from: Option<BrokerId>,
         to: Option<BrokerId>,
@@ -93,7 +94,7 @@ pub struct EventsView {
     /// When the node answered, in milliseconds since 1970 UTC.
     pub now_wall_ms: u64,
     pub events: Vec<ClusterEvent>,
-    /// Older events that match but are not returned.
+    /// How many older events match too, but are not returned.
     pub left_out: u64,
     /// When this node began to record events. `None` if there are none.
     pub recorded_since_wall_ms: Option<u64>,
@@ -126,7 +127,8 @@ pub enum PastState {
         leader: Option<BrokerId>,
         /// `None` if the topic has been deleted since then.
         isr: Option<BTreeSet<BrokerId>>,
-        /// When the leader changed before and after that time, if it did.
+        /// The last change of the leader before the requested time, if there was one.
+        /// `until_wall_ms` is the first change after that time.
         since_wall_ms: Option<u64>,
         until_wall_ms: Option<u64>,
     },
@@ -134,6 +136,6 @@ pub enum PastState {
     NotCreated { created_wall_ms: u64 },
     /// There is no such partition, and no event names it.
     Unknown,
-    /// This node began to record events later.
+    /// The requested time is before this node began to record events.
     NotRecorded { since_wall_ms: u64 },
 }

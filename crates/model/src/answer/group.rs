@@ -20,8 +20,8 @@ pub struct GroupsView {
     pub query: GroupQuery,
     /// The worst comes first. A long list is cut.
     pub groups: Vec<GroupView>,
-    /// The number of selected groups, of those that do not keep up, and of those about which this
-    /// is not known.
+    /// The number of selected groups. `in_trouble` counts those that do not keep up, and
+    /// `not_known` those for which Tanist cannot tell.
     pub count: usize,
     pub in_trouble: usize,
     pub not_known: usize,
@@ -30,8 +30,8 @@ pub struct GroupsView {
     /// The number of share groups in the cluster. Their lag is not known.
     #[serde(default)]
     pub share_groups: usize,
-    /// Whether Kafka is known to have no authorizer. Otherwise, it may hide groups from Tanist's
-    /// user.
+    /// Whether Tanist certainly sees all groups, because Kafka is known to have no authorizer. An
+    /// authorizer may hide groups from Tanist's user.
     pub shows_all: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
     /// Brokers that did not respond. They may know more groups.
@@ -44,17 +44,17 @@ pub struct GroupsView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UnwatchedGroup {
-    /// KIP-932.
+    /// A share group (KIP-932).
     Share,
-    /// For example the workers of Kafka Connect.
+    /// A group whose members are not consumers, such as the workers of Kafka Connect.
     NoConsumers,
 }
 
-/// What it has cost the brokers to respond once about all groups.
+/// What one reading of all consumer groups has cost the brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ReadingCost {
     pub requests: u32,
-    /// The sum of the response times of the broker that needed longest.
+    /// The total time that the slowest broker needed for its responses.
     #[serde(with = "Millis", rename = "busiest_broker_ms")]
     pub busiest_broker: Duration,
 }
@@ -70,32 +70,32 @@ pub struct GroupView {
     /// Whether a partition has had no commit for many minutes although it has unread records.
     pub has_stopped: bool,
     pub retention: Option<RetentionRisk>,
-    /// Those of the last day, the newest first.
+    /// The jumps of the group's committed offsets during the last day, the newest first.
     pub jumps: Vec<CommitJump>,
     /// The topics that it reads.
     pub topics: BTreeSet<String>,
-    /// The topics that it has left, and in which it has not read everything.
+    /// The topics that the group no longer subscribes to, although it has not read all their
+    /// records.
     pub left_topics: BTreeSet<String>,
     /// `None` if Tanist cannot read the members, as in groups with the protocol of KIP-1071.
     pub member_count: Option<usize>,
     pub partition_count: usize,
-    /// The worst come first. Both lists are empty unless the query names this group, and long ones
-    /// are cut.
+    /// The members of the group, the worst first. This list and `partitions` are empty unless the
+    /// query names this group. Long lists are cut.
     pub members: Vec<MemberView>,
     pub partitions: Vec<GroupPartition>,
 }
 
-/// Whether a group keeps up, the worst first.
+/// Whether a consumer group keeps up with the producers. The worst variant comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
     InTrouble,
     NotKnown,
-    /// There is evidence for each of its partitions.
+    /// Tanist has evidence that the group keeps up in each of its partitions.
     KeepsUp,
 }
 
-/// The commits of a group in one topic have moved over records without reading them, or have moved
-/// back.
+/// A group's committed offsets in one topic have skipped unread records, or have moved back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CommitJump {
     pub kind: JumpKind,
@@ -110,7 +110,7 @@ pub struct CommitJump {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum JumpKind {
-    /// Kafka had deleted the records before the group came to them.
+    /// The offsets have skipped records that Kafka had deleted before the group read them.
     OverDeleted,
     /// The offsets were set forward while the group had no members.
     Forward,
@@ -166,14 +166,15 @@ pub struct GroupPartition {
 pub struct Progress {
     /// The number of unread records, and the age of the oldest one.
     pub lag: Lag,
-    /// Whether the real lag may be larger. Unless the lag is already too large, it is then not
-    /// known.
+    /// Whether the real lag may be larger than `lag`. Tanist then cannot say that the group keeps
+    /// up, only that it is behind if `lag` is too large already.
     pub is_lower_bound: bool,
     /// Whether the lag is more than the time between two commits explains.
     pub is_behind: bool,
-    /// `None` if it is not behind, or if it was already when Tanist began to watch.
+    /// Since when the consumers are behind. `None` if they are not behind, or were behind already
+    /// when Tanist began to watch.
     pub behind_since_wall_ms: Option<u64>,
-    /// `None` in the first minute.
+    /// How fast records are read and written. `None` in the first minute of watching.
     pub rates: Option<Rates>,
 }
 
@@ -224,7 +225,8 @@ pub enum LagCause {
     NoMembers {
         since_wall_ms: Option<u64>,
     },
-    /// The members that read only this topic have gone, and those for other topics go on.
+    /// No member reads this topic any more. The members that read only this topic have left, while
+    /// the members for other topics go on.
     NoReader {
         since_wall_ms: u64,
     },
@@ -235,11 +237,12 @@ pub enum LagCause {
     StuckMember {
         since_wall_ms: u64,
     },
-    /// The member commits for its other partitions.
+    /// The member has stopped committing for this partition, but still commits for its other
+    /// partitions.
     StuckPartition {
         since_wall_ms: u64,
     },
-    /// [`GroupView::jumps`] has the details.
+    /// The group's committed offsets were reset. [`GroupView::jumps`] has the details.
     OffsetsReset,
     /// The partition receives far more records than the others of its topic.
     HotPartition,
@@ -247,14 +250,14 @@ pub enum LagCause {
     MoreTraffic {
         before_per_min: u64,
     },
-    /// The other members keep up.
+    /// One member reads too slowly, while the other members keep up.
     SlowMember,
     SlowConsumers,
     CatchingUp,
     Unknown(MissingEvidence),
 }
 
-/// Why Tanist names no cause.
+/// Why Tanist cannot name the cause of a consumer group's lag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissingEvidence {
@@ -269,10 +272,10 @@ pub enum MissingEvidence {
     NoMemberNow,
     /// No member reads the topic, but the group may have left it on purpose.
     MayHaveLeftTopic,
-    /// The remaining offsets may be markers or aborted records of transactions, which some
-    /// consumers never commit.
+    /// The group may have read everything. The remaining offsets may be transaction markers or
+    /// aborted records, which some consumers never commit.
     MayBeTransactions,
-    /// Tanist cannot rule out Kafka, or its own network.
+    /// Tanist cannot rule out that Kafka or Tanist's own network is the cause.
     KafkaUnclear,
     /// The lag neither grows nor shrinks.
     SamePace,
@@ -287,8 +290,8 @@ pub struct RetentionRisk {
 }
 
 impl GroupView {
-    /// Returns whether the group keeps up. A known cause counts as trouble before the group is
-    /// behind.
+    /// Returns whether the group keeps up. If Tanist has diagnosed a cause, the group is in trouble
+    /// even before it falls behind.
     pub fn standing(&self) -> Standing {
         match self.diagnosis.as_ref().map(|found| found.cause) {
             _ if self.progress.is_behind => Standing::InTrouble,
@@ -299,7 +302,8 @@ impl GroupView {
         }
     }
 
-    /// Returns whether there is more to say than that the group keeps up.
+    /// Returns whether the answer has to explain something about the group: it is not known to keep
+    /// up, its unread records are at risk, or its offsets have jumped.
     pub fn needs_explanation(&self) -> bool {
         self.standing() != Standing::KeepsUp || self.retention.is_some() || !self.jumps.is_empty()
     }
@@ -319,7 +323,8 @@ impl Progress {
         self.is_behind || !self.is_lower_bound
     }
 
-    /// Adds up records and rates. The times are those of the worst part.
+    /// Combines the progress of several partitions. It adds up their records and rates, and takes
+    /// the times from the worst one.
     pub fn sum(parts: impl IntoIterator<Item = Self>) -> Self {
         let add = |all: Self, part: Self| {
             let behind = [all, part].into_iter().filter(|one| one.is_behind);
@@ -340,7 +345,8 @@ impl Progress {
                 },
                 is_lower_bound: all.is_lower_bound || part.is_lower_bound,
                 is_behind: all.is_behind || part.is_behind,
-                // `None` is earlier than any time.
+                // `None` means "behind since before Tanist watched", so it correctly sorts before
+                // any time.
                 behind_since_wall_ms: behind.map(|one| one.behind_since_wall_ms).min().flatten(),
                 rates,
             }
@@ -351,7 +357,8 @@ impl Progress {
 }
 
 impl Rates {
-    /// Ignores differences below a tenth, because consumers commit only every few seconds.
+    /// Compares the read rate with the write rate. Differences of up to a tenth count as the same
+    /// pace, because consumers commit only every few seconds.
     pub fn pace(self) -> Pace {
         let Self {
             read_per_min: read,

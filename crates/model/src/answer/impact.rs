@@ -1,4 +1,5 @@
-//! What clients feel now: partitions that do not serve them, since when, and why.
+//! The present impact of failures on clients: which partitions do not serve them, since when, and
+//! why.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,32 +13,33 @@ use crate::failover::replication::TightThrottle;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Impact {
     pub effect: Availability,
-    /// The brokers that have to come back.
+    /// The brokers that have to come back before these partitions serve their clients again.
     pub down: BTreeSet<BrokerId>,
-    /// Those of them whose process may still exist, so that they need a restart.
+    /// The brokers in `down` whose process may still exist, so that they need a restart.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub hung: BTreeSet<BrokerId>,
-    /// Those of them that respond, although Kafka has fenced them.
+    /// The brokers in `down` that respond, although Kafka has fenced them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fenced_but_running: BTreeSet<BrokerId>,
-    /// Those of them that run, but whose disks hang.
+    /// The brokers in `down` that run, but whose disks hang.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub stalled_disks: BTreeSet<BrokerId>,
-    /// Those of them that may still have records which an unclean election has lost.
+    /// The brokers in `down` that may still have records which an unclean election has lost.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub with_lost_records: BTreeSet<BrokerId>,
-    /// What is wrong with these brokers.
+    /// What is wrong with the brokers in `down`.
     pub trouble: BrokerTrouble,
-    /// Followers that run but are not in sync. Empty if the leaders are the reason.
+    /// The followers that run but are not in sync. Empty if the leaders cause the problem.
     pub followers: BTreeSet<BrokerId>,
-    /// The leaders of the partitions. Empty if the followers do not fetch from any leader.
+    /// The leaders of the partitions. Empty if the followers cause the problem, because they fetch
+    /// from no leader at all.
     pub leaders: BTreeSet<BrokerId>,
     /// The throttle that keeps the missing replicas from catching up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle: Option<TightThrottle>,
     pub topics: TopicCounts,
-    /// When clients first noticed it, in milliseconds since 1970 UTC. `None` if it was so before
-    /// the node started.
+    /// When clients first noticed the problem, in milliseconds since 1970 UTC. `None` if it began
+    /// before this node started.
     pub since_wall_ms: Option<u64>,
 }
 
@@ -53,7 +55,7 @@ pub enum Availability {
     LeaderUnreachable,
     /// Writes with `acks=all` fail or time out.
     RefusesWrites,
-    /// After the loss of one more replica, it has no leader or refuses writes.
+    /// The partition works. But if it loses one more replica, it has no leader or refuses writes.
     AtMinIsr,
     Full,
 }
@@ -68,7 +70,7 @@ impl Availability {
 /// How many partitions serve clients, but would not after one more failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionsAtRisk {
-    /// Partitions with several replicas that need all of those that are in sync.
+    /// The partitions that have several replicas, but need every replica that is in sync now.
     pub no_replica_to_spare: u32,
     /// Partitions whose records are lost if one disk fails.
     pub one_replica: u32,
@@ -82,7 +84,7 @@ pub struct PartitionsAtRisk {
 pub enum BrokerTrouble {
     #[default]
     Down,
-    /// They leave connections open without a response, and Kafka still counts on them.
+    /// The brokers keep their connections open but do not respond, and Kafka has not fenced them.
     Unresponsive,
     /// They run, but clients cannot reach them.
     CutOff,

@@ -53,8 +53,8 @@ pub struct IncidentsView {
     pub pages: Vec<PageReport>,
     /// Whether the period has more incidents than one answer can contain.
     pub has_more: bool,
-    /// The times without stored audit records that can hide an incident, a paging alert, or the end
-    /// of one.
+    /// The periods for which audit records are missing. An incident or a paging alert may have
+    /// begun or ended in them unseen.
     #[serde(default)]
     pub unknown: Vec<Period>,
     /// The incidents of the period that are not listed, because their first audit records are
@@ -64,14 +64,14 @@ pub struct IncidentsView {
 }
 
 impl IncidentsView {
-    /// Returns whether the audit records show no end of an incident or of a paging alert.
+    /// Returns whether an incident or a paging alert in this answer has no recorded end.
     pub fn has_open_ends(&self) -> bool {
         self.incidents.iter().any(|one| one.end.is_none())
             || self.pages.iter().any(|one| one.ended_wall_ms.is_none())
     }
 }
 
-/// A time in which an alert had the level page.
+/// A period during which an alert was a paging alert.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PageReport {
     /// The title that the paging alert had for the longest time.
@@ -117,7 +117,8 @@ impl PageReport {
         pages
     }
 
-    /// Sums up the versions of one paging alert, each with the time when it was sent.
+    /// Builds the report of one paging alert from all versions of its notification. Each version
+    /// comes with the time when it was sent.
     fn of(versions: &[(u64, &Notification)], ended_wall_ms: Option<u64>) -> Option<Self> {
         let (sent_wall_ms, first) = *versions.first()?;
         let ends = versions
@@ -163,18 +164,19 @@ pub struct IncidentReport {
     pub losses: Losses,
     /// `None` if no writes depended on the broker.
     pub cost: Option<Cost>,
-    /// The other brokers for which the same partitions have waited.
+    /// The other brokers whose failures have also blocked the same partitions.
     pub other_brokers: BTreeSet<BrokerId>,
-    /// What the cost leaves out.
+    /// The parts of the outage that Tanist could not see, and that `cost` therefore leaves out.
     pub unseen: BTreeSet<Unseen>,
     /// What people did, oldest first.
     pub interventions: Vec<Intervention>,
 }
 
-/// What `why` says about the last failure of an incident, for programs.
+/// The facts that `tanist why` tells about the last failure of an incident, as data for programs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExplainedIncident {
-    /// As in the answer of `report`. `losses` has the loss, and `cost.writes` the duration.
+    /// The same data as in the answer of `tanist report`. `losses` has the lost records, and
+    /// `cost.writes` the duration of the outage.
     pub report: IncidentReport,
     /// Who took over from the broker, as far as audit records show it. Others can lead by now.
     pub new_leaders: Vec<Successor>,
@@ -186,7 +188,7 @@ pub struct ExplainedIncident {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Successor {
     pub broker: BrokerId,
-    /// Otherwise, it was usually Kafka's own failover.
+    /// Whether Tanist has elected this broker. If not, Kafka's own failover has usually done it.
     pub is_elected_by_tanist: bool,
     /// The numbers of the partitions, by the name of their topic.
     pub partitions: BTreeMap<String, Vec<i32>>,
@@ -206,28 +208,31 @@ impl From<&IncidentSummary<'_>> for ExplainedIncident {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Losses {
     pub replacement: Replacement,
-    /// The recoveries of partitions that have a replica on the broker.
+    /// What the recoveries (unclean elections) have lost in the partitions that have a replica on
+    /// the failed broker.
     pub recovery: Option<RecoveryLoss>,
-    /// The title of an alert about lost records from that time. It can be about any partition.
+    /// The title of an alert about lost records that was raised during the incident. The alert can
+    /// be about any partition.
     pub alert: Option<String>,
     pub acks_one: AcksOneLoss,
 }
 
 impl Losses {
-    /// Returns whether an audit record shows a loss, or an election that can have had one with
-    /// acks=all.
+    /// Returns whether the audit records show that records were lost, or show a recovery, which can
+    /// lose records that were written with acks=all.
     pub fn are_known(&self) -> bool {
         self.recovery.is_some() || self.alert.is_some() || self.acks_one != AcksOneLoss::default()
     }
 }
 
-/// Whether other brokers lead in place of the failed one. Only that can lose records.
+/// Whether other brokers have replaced the failed broker as leader. Records can be lost only if
+/// they have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Replacement {
     /// The broker has failed only as a follower.
     NotNeeded,
-    /// No audit record shows one.
+    /// No audit record shows that another broker has taken over.
     NotSeen,
     ByTanist,
     /// The broker leads nothing, and Tanist has elected nobody. Usually, Kafka has replaced it.

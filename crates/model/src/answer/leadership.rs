@@ -9,13 +9,15 @@ use crate::basics::ids::BrokerId;
 pub struct LeadershipView {
     pub broker: BrokerId,
     pub led: u32,
-    /// Of all brokers.
+    /// The mean number of partitions that a broker leads, over all brokers.
     pub mean: u32,
-    /// It is the first replica of so many partitions, and should lead these.
+    /// The number of partitions whose preferred leader (first replica) is this broker.
     pub preferred: u32,
-    /// The first replicas of the other partitions that it leads.
+    /// The partitions that this broker leads in place of their preferred leaders, counted by
+    /// preferred leader.
     pub leads_for: BTreeMap<BrokerId, u32>,
-    /// The brokers that lead partitions of which it is the first replica.
+    /// The partitions that this broker should lead as their preferred leader but does not, counted
+    /// by the broker that leads them.
     pub led_by: BTreeMap<BrokerId, u32>,
     /// The brokers that Kafka does not let lead, for example because it has fenced them.
     pub inactive: BTreeSet<BrokerId>,

@@ -13,19 +13,19 @@ use crate::kafka::metadata::BrokerState;
 use crate::operator::query::PartitionProblem;
 
 /// A replica counts as lagging if it is this far behind its leader.
-/// How far a replica may be behind its leader before it counts as lagging.
 ///
 /// The log end offsets are read every 5 s, so a shorter lag cannot be told from the time between
 /// two readings.
 pub const LAGGING_AFTER: Duration = Duration::from_secs(5);
 
-/// How far a replica or a consumer group is behind a leader. Zero if it has all records that the
-/// leader is known to have had before.
+/// How far a replica or a consumer group is behind a partition's leader. The lag is zero if it has
+/// all records that the leader had at an earlier reading.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
 pub struct Lag {
-    /// How long ago the end of the leader's log was where the replica or the group is now.
+    /// How long ago the leader's log end offset was at the offset that the replica or the group has
+    /// now.
     #[serde(with = "Millis", rename = "time_ms")]
     pub time: Duration,
     pub records: u64,
@@ -61,7 +61,7 @@ pub struct BrokerReplicasView {
     /// The lag of the replica that is farthest behind. `None` if the broker has not reported its
     /// log end offsets recently.
     pub lag: Option<Lag>,
-    /// The partition of that replica. `None` if no replica lags.
+    /// The partition of the replica that is farthest behind. `None` if no replica lags.
     pub slowest_partition: Option<String>,
     /// The size of all its replicas. `None` if its log directories were not read.
     pub log_bytes: Option<u64>,
@@ -87,7 +87,8 @@ pub struct PartitionsView {
     /// has these counts.
     pub counts: PartitionCounts,
     pub partitions: Vec<PartitionView>,
-    /// The first topics that a search has found, with the number of their matching partitions.
+    /// The first few topics that match the search text, each with the number of its matching
+    /// partitions.
     #[serde(default, skip_serializing_if = "TopicCounts::is_empty")]
     pub found_topics: TopicCounts,
     /// The last partition of this page, if there are more pages.
@@ -144,7 +145,7 @@ impl PartitionCounts {
         self.reassigning += u32::from(reassigning);
     }
 
-    /// Returns how many partitions a list of this problem contains.
+    /// Returns how many partitions have this problem, or the number of all partitions for `None`.
     pub fn matching(&self, problem: Option<PartitionProblem>) -> u32 {
         match problem {
             None => self.partitions,

@@ -33,11 +33,11 @@ use crate::operator::question::NamedPartition;
 use crate::operator::request::RequestBody;
 use crate::settings::people::{PeopleView, UserRole};
 
-/// Whether a sample has reached a receiver of alerts.
+/// Whether a test alert has reached one receiver of alerts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SampleResult {
     pub receiver: String,
-    /// Why it has not arrived.
+    /// Why the test alert has not arrived. `None` if it has.
     pub problem: Option<String>,
 }
 
@@ -111,7 +111,7 @@ pub enum OperatorResponse {
     PendingApproval {
         plan: PlanDigest,
         approvals_needed: u8,
-        /// The approval accepts that writes would wait for these brokers.
+        /// An approval of the plan would accept that writes wait for these followers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         blocking_followers: Option<BlockingFollowers>,
     },
@@ -156,8 +156,8 @@ impl OperatorResponse {
         }
     }
 
-    /// Returns what to tell somebody whose request got no response in time. A question cannot have
-    /// taken effect.
+    /// Returns the response for a request that was not answered in time. A request that only reads
+    /// is refused. For any other request the outcome is unknown, because it may have taken effect.
     pub fn unanswered(request: &RequestBody) -> Self {
         if request.only_reads() {
             Self::Refused(RequestRefusal::Unanswered)
@@ -175,10 +175,10 @@ pub struct Explanation {
     pub question: String,
     pub found: AnswerFound,
     pub lines: Vec<String>,
-    /// What the lines offer to do next.
+    /// The commands that `lines` offer as next steps, with their positions in the text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<PlacedAction>,
-    /// The facts of each incident that the lines tell in full, newest first.
+    /// The facts of each incident that `lines` describe in full, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<ExplainedIncident>,
     /// The audit records that support the answer.
@@ -198,7 +198,7 @@ pub enum AnswerFound {
     No,
 }
 
-/// What a request has named that does not exist or is ambiguous.
+/// The thing that a request has named, but that does not exist or is ambiguous.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NotFound {
@@ -216,14 +216,14 @@ pub enum NotFound {
     Maintenance(BrokerId),
     Topic {
         name: TopicName,
-        /// The most similar one comes first.
+        /// The topics with similar names, the most similar one first.
         similar: Vec<String>,
     },
     Change(ChangeId),
     /// The consumer group does not exist, or Tanist may not describe it.
     Group {
         name: String,
-        /// The most similar one comes first.
+        /// The groups with similar names, the most similar one first.
         similar: Vec<String>,
     },
     /// The group exists, but is no consumer group.
@@ -231,7 +231,7 @@ pub enum NotFound {
         name: String,
         kind: UnwatchedGroup,
     },
-    /// The topic has fewer partitions.
+    /// The topic has no partition with this number. It has only `partitions` partitions.
     Partition {
         partition: NamedPartition,
         partitions: u32,
@@ -294,7 +294,7 @@ pub enum RequestRefusal {
         newest_supported: u32,
     },
     AuditRebuilding,
-    /// This node is empty, and waits until the other nodes admit it.
+    /// This node has started without data, and waits until the other nodes admit it to the trio.
     NotAdmitted,
     /// This node has not read Kafka's metadata since its start.
     NoMetadata,

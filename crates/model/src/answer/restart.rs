@@ -18,22 +18,26 @@ pub struct RestartView {
     pub next: Option<RestartNext>,
 }
 
-/// The step that the call may take now, or what it waits for.
+/// The step that the running `tanist restart` process may take now, or the reason why it has to
+/// wait.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartNext {
     Step(RestartStep),
-    /// The commands for these processes have begun, and the processes are not back yet.
+    /// The restart commands for these processes have begun, and the processes are not back yet.
     WaitForReturn(BTreeSet<KafkaProcess>),
-    /// These brokers do not work, or have replicas that are not in sync.
+    /// The restart waits for these brokers, which do not work or have replicas that are not in
+    /// sync.
     WaitForBrokers(BTreeSet<BrokerId>),
-    /// These controllers do not follow the active one. Empty if the active one does not respond.
+    /// The restart waits for these controllers, which do not follow the active one. The set is
+    /// empty if the active controller does not respond.
     WaitForControllers(BTreeSet<ControllerId>),
-    /// This change demotes or promotes brokers.
+    /// The restart waits for this change, which demotes or promotes brokers.
     WaitForChange(Box<ChangeSummary>),
     /// This broker does not have its leadership back yet.
     WaitForPromotion(BrokerId),
-    /// `tanist restart-check` says no.
+    /// The restart waits because `tanist restart-check` does not allow restarting the next broker
+    /// yet.
     WaitForCheck(Box<RestartCheckView>),
 }
 
@@ -43,17 +47,18 @@ pub enum RestartNext {
 pub enum RestartRefusal {
     /// There is no restart that runs or has stopped.
     NotBegun,
-    /// The restart of this person has not ended.
+    /// Only one rolling restart runs at a time, and the one of this person has not ended.
     NotEnded {
         by: Actor,
     },
-    /// The command of a cancelled restart may still stop this process.
+    /// A cancelled rolling restart has begun the restart command for this process, and that command
+    /// may still stop the process.
     CommandMayRun(KafkaProcess),
     UnknownProcess {
         process: KafkaProcess,
         known: BTreeSet<KafkaProcess>,
     },
     Paused,
-    /// The restart has changed since the sender of a step has looked at it.
+    /// The step is refused, because the restart has changed since the sender last read its state.
     OutOfDate,
 }

@@ -20,13 +20,13 @@ use crate::kafka::metadata::NamedPartitions;
 pub struct RestartCheckView {
     pub broker: BrokerId,
     pub may_restart: bool,
-    /// Why not. Empty if the broker may be restarted.
+    /// Why the broker must not be restarted now. Empty if it may be restarted.
     pub reasons: Vec<RestartObjection>,
     /// Whether the broker is down already.
     pub is_down: bool,
     /// Partitions that refuse writes because of the broker. After the restart, others lead them.
     pub relieved: TopicCounts,
-    /// What clients feel now.
+    /// The partitions that do not serve their clients now.
     pub impacts: Vec<Impact>,
 }
 
@@ -34,7 +34,7 @@ pub struct RestartCheckView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartObjection {
-    /// These brokers are registered, but not the one in the question.
+    /// The broker to restart is not registered. `known` lists the brokers that are.
     UnknownBroker { known: BTreeSet<BrokerId> },
     /// Tanist has not been able to read the cluster's metadata for this long. `None` if it never
     /// has.
@@ -56,7 +56,8 @@ pub enum RestartObjection {
     NoMajority,
     /// Tanist does not know `min.insync.replicas` of these topics.
     UnknownMinIsr { topics: BTreeSet<String> },
-    /// The broker has replicas of these, so it is not known whether they would stop.
+    /// The broker has replicas of partitions that an ACL hides from Tanist. It is not known whether
+    /// a restart would stop them.
     HiddenPartitions(HiddenPartitions),
     /// These partitions would lose their last in-sync replica.
     Offline { partitions: NamedPartitions },
@@ -64,9 +65,11 @@ pub enum RestartObjection {
     UnderMinIsr { partitions: NamedPartitions },
     /// These partitions need all their replicas, so every restart interrupts them.
     NoSpareReplica { partitions: NamedPartitions },
-    /// Followers would not fetch from the new leaders, or the broker would not catch up.
+    /// A replication throttle would keep followers from fetching from the new leaders, or would
+    /// keep the broker from catching up after its restart.
     Throttle(TightThrottle),
-    /// Another broker is down or still catches up with partitions of this one.
+    /// Another broker shares these partitions with the broker to restart, and is down or still
+    /// catching up.
     NotInSync {
         broker: BrokerId,
         partitions: NamedPartitions,

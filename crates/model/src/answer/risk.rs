@@ -15,12 +15,13 @@ use crate::kafka::hidden::HiddenPartitions;
 use crate::kafka::metadata::OFFSETS_TOPIC;
 use crate::operator::query::FailureTarget;
 
-/// What would hurt next.
+/// The answer to `tanist risks`: the weaknesses that would make the next failure worse, or that
+/// need a person soon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RisksView {
     /// When the node answered, in milliseconds since 1970 UTC.
     pub now_wall_ms: u64,
-    /// What clients feel now, the worst first.
+    /// The partitions that do not serve their clients now, the worst first.
     pub impacts: Vec<Impact>,
     /// The worst comes first.
     pub risks: Vec<Risk>,
@@ -29,7 +30,7 @@ pub struct RisksView {
     /// The brokers and racks whose failure stops writes to a topic. The worst ones come first, and
     /// at most ten are listed.
     pub failures: Vec<FailureForecast>,
-    /// How many more there are.
+    /// How many more brokers and racks would stop writes, beyond those in `failures`.
     pub more_failures: u32,
     /// How long ago the metadata was last known to be right.
     #[serde(with = "Millis", rename = "metadata_age_ms")]
@@ -53,9 +54,11 @@ pub enum Risk {
         broker: BrokerId,
         path: String,
     },
-    /// Any of the following risks may exist in them without being found.
+    /// An ACL hides these partitions from Tanist. They may have any of the other risks without
+    /// Tanist noticing.
     HiddenPartitions(HiddenPartitions),
-    /// A certificate of this node, or of the broker or controller with this address.
+    /// A certificate has expired or expires soon. It belongs to this node, or to the broker or
+    /// controller with this address.
     CertificateExpires {
         certificate: String,
         expires_wall_ms: u64,
@@ -67,8 +70,8 @@ pub enum Risk {
         topics: TopicCounts,
         out_of_sync: BTreeSet<BrokerId>,
     },
-    /// Followers would not fetch from a new leader, so any election can stop writes with
-    /// `acks=all`.
+    /// A replication throttle would keep followers from fetching from a new leader, so any election
+    /// can stop writes with `acks=all`.
     TightThrottle(TightThrottle),
     VolumeFull {
         broker: BrokerId,
@@ -110,8 +113,8 @@ pub enum Risk {
         /// How many replicas each of these topics needs to survive a failure.
         replicas_needed: BTreeMap<String, u32>,
     },
-    /// These brokers have no rack, although others have one. So the two following risks may exist
-    /// without being found.
+    /// These brokers have no rack, although others have one. So Tanist may miss the risks `OneRack`
+    /// and `UnevenRacks`.
     NoRack {
         brokers: BTreeSet<BrokerId>,
     },
@@ -120,7 +123,8 @@ pub enum Risk {
         rack: Rack,
         topics: TopicCounts,
     },
-    /// So many replicas are in this rack that its failure stops writes with `acks=all`.
+    /// These partitions have so many replicas in this rack that its failure stops writes with
+    /// `acks=all`.
     UnevenRacks {
         rack: Rack,
         topics: TopicCounts,
@@ -130,7 +134,7 @@ pub enum Risk {
         stalled_for: Duration,
         topics: TopicCounts,
     },
-    /// These topics limit their replication, but no reassignment is in progress.
+    /// These topics still have a replication throttle, although no reassignment is in progress.
     ThrottleLeftBehind {
         topics: BTreeSet<String>,
     },
@@ -157,11 +161,11 @@ pub struct NoOffsetsTopic {
 }
 
 impl NoOffsetsTopic {
-    /// The setting of the brokers with the number of replicas.
+    /// The broker setting for the replication factor of `__consumer_offsets`.
     pub const SETTING: &str = "offsets.topic.replication.factor";
 
-    /// Returns the problem if a cluster with these topics, this value of the setting and this many
-    /// brokers has it.
+    /// Returns `Some` if `__consumer_offsets` is not among `topics`, and needs more replicas than
+    /// there are brokers. `setting` is the value of `offsets.topic.replication.factor`.
     pub fn find<'a>(
         mut topics: impl Iterator<Item = &'a str>,
         setting: &str,
@@ -180,7 +184,8 @@ impl NoOffsetsTopic {
 #[serde(rename_all = "snake_case")]
 pub enum LeaderRemedy {
     ElectPreferredLeaders,
-    /// The preferred leaders are spread unevenly, too.
+    /// Replicas must be reassigned. Electing the preferred leaders is not enough, because those are
+    /// spread unevenly too.
     ReassignReplicas,
 }
 
@@ -194,14 +199,14 @@ pub struct FailureForecast {
     pub under_min_isr: TopicCounts,
     /// These partitions refuse writes with `acks=all` after one more failure.
     pub at_min_isr: TopicCounts,
-    /// These partitions refuse writes because of the brokers, and accept them again when others
-    /// lead.
+    /// These partitions refuse writes now because of the brokers that would fail. They accept
+    /// writes again once other brokers lead them.
     pub relieved: TopicCounts,
 }
 
 impl Risk {
-    /// Returns whether a person has to look at it soon. The others are about settings, and
-    /// `tanist advise` has a change for them.
+    /// Returns whether a person has to look at this risk soon. The other risks come from settings,
+    /// and `tanist advise` offers a change for them.
     pub fn is_urgent(&self) -> bool {
         match self {
             Self::NoOffsetsTopic(_)

@@ -39,13 +39,14 @@ pub struct StatusView {
     pub node: NodeId,
     /// When the node answered, in milliseconds since 1970 UTC.
     pub now_wall_ms: u64,
-    /// What clients feel now, the worst first.
+    /// The partitions that do not serve their clients now, the worst first.
     pub impacts: Vec<Impact>,
     pub at_risk: PartitionsAtRisk,
     /// Time since all leaders and ISRs were read. In a large cluster, that can be a minute.
     #[serde(with = "Millis", rename = "partitions_age_ms", default)]
     pub partitions_age: Duration,
-    /// For how long clients have not noticed the last failure any more. `None` if this is no news.
+    /// For how long all partitions have served their clients again since the last failure. `None`
+    /// if some do not, or if there was no recent failure.
     #[serde(
         default,
         with = "OptionalMillis",
@@ -80,8 +81,8 @@ pub struct StatusView {
     pub nodes: Vec<NodeView>,
     pub controller: Option<ControllerId>,
     pub brokers: Vec<BrokerView>,
-    /// Leaders whose partitions may not work, even if they respond: they have a finding, or have
-    /// just taken over writes that waited.
+    /// The leaders whose partitions may not work even if the leader responds. Such a leader has a
+    /// finding, or has just taken over partitions whose writes were waiting.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub doubted_leaders: BTreeSet<BrokerId>,
     pub incidents: Vec<IncidentView>,
@@ -91,28 +92,31 @@ pub struct StatusView {
     /// The active alerts.
     pub alerts: Vec<Notification>,
     pub audit: AuditHead,
-    /// What the newest snapshot lacks. On a follower: what its own view lacks.
+    /// The data that is missing in the trio leader's newest snapshot. If another node answers, the
+    /// data that is missing in that node's own view.
     pub missing: BTreeSet<MissingData>,
     /// Probes that have no result on this node.
     pub unavailable_probes: BTreeSet<UnavailableProbe>,
-    /// Nothing else in this answer covers them.
+    /// The partitions that an ACL hides from Tanist. No other field of this answer includes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden_partitions: Option<HiddenPartitions>,
     /// Problems of this node and how to fix them, as complete sentences.
     pub problems: Vec<String>,
 }
 
-/// Why Tanist could not replace a broker that failed now, although the trio has a leader.
+/// Why Tanist could not fail over if a broker failed now, although the trio has a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FailoverObstacle {
-    /// So many nodes are in poor health that no majority can vote.
+    /// So many Tanist nodes have stopped voting because of their own poor health that the others
+    /// are no majority.
     NodesAbstain,
     /// No node reaches Kafka's active controller.
     ControllerUnreachable,
     /// Kafka denies `DescribeQuorum`, or does not offer it. The controllers may be healthy.
     ControllersHidden,
-    /// Without the fastest broker, a plan would expire before it is sent.
+    /// The brokers respond so slowly that, if the fastest one failed, a plan would expire before it
+    /// is sent.
     BrokersTooSlow,
 }
 
@@ -146,7 +150,8 @@ pub enum PauseView {
     FileUnreadable {
         node: NodeId,
     },
-    /// One node has begun or recovered the trio, and no other node has joined it yet.
+    /// Tanist is paused because one node has begun or recovered the trio, and no other node has
+    /// joined it yet.
     UntilSecondNode,
 }
 
@@ -157,14 +162,15 @@ pub struct NodeView {
     /// Time since its last message. `None` if there was none, 0 for the answering node.
     #[serde(with = "OptionalMillis", rename = "heard_ago_ms")]
     pub heard_ago: Option<Duration>,
-    /// From 0 (good) to 8.
+    /// The node's health score about itself, from 0 (good) to 8.
     pub local_health: Option<u8>,
     pub reaches_controller: Option<bool>,
     /// The digest of the policy in its own settings.
     pub policy: Option<Digest>,
     /// Its newest audit record, according to its last message.
     pub last_record: Option<RecordIndex>,
-    /// The last record in its audit log. `None` if it has not reported one lately.
+    /// The last record that this node has stored in its audit log. `None` if the node has not
+    /// reported one lately.
     pub stored_record: Option<RecordIndex>,
     /// The build with which it has last started, once that is recorded.
     pub version: Option<NodeVersion>,
@@ -239,13 +245,13 @@ pub struct IncidentView {
     /// Whether the broker has no finding any more, and is in the ISRs of all its partitions.
     #[serde(default)]
     pub seems_recovered: bool,
-    /// When the broker leads its partitions again; none while it is unreachable or if it has none
-    /// to get back.
+    /// When the broker gets its leadership back. `None` while it is unreachable, or if it has no
+    /// partitions to get back.
     pub failback: Option<FailbackView>,
     /// How many partitions have lost their replica on the broker.
     pub lost_replicas: usize,
-    /// Failovers that can still change Kafka. Failbacks and changes of their partitions wait for
-    /// them.
+    /// The requests of fast failovers that can still reach Kafka's controllers. Failbacks and
+    /// changes of the same partitions wait until these requests have ended.
     pub open_requests: Vec<OpenRequest>,
 }
 
@@ -255,10 +261,10 @@ pub struct FailbackView {
     /// How long the broker must be reachable first.
     #[serde(with = "Millis", rename = "stable_time_ms")]
     pub stable_time: Duration,
-    /// How much of this time is left.
+    /// How much of `stable_time` is left.
     #[serde(with = "Millis", rename = "remaining_ms")]
     pub remaining: Duration,
-    /// Why it takes longer than it first seemed.
+    /// Why the failback takes longer than `stable_time`, if it does.
     pub delay: Option<FailbackDelay>,
 }
 
@@ -270,16 +276,19 @@ pub enum FailbackDelay {
     NoLeader,
     /// The broker must first get back the replicas that it has lost.
     LostReplicas,
-    /// The time began again, because the broker paused for seconds.
+    /// The broker has paused for seconds, so the time for which it must be healthy has started
+    /// again.
     RespondedLate,
-    /// The broker has paused several times in the last minutes. The time does not count until that
-    /// is over.
+    /// The broker has paused several times in the last minutes. The time for which it must be
+    /// healthy does not run until the pauses have stopped.
     KeepsPausing,
     /// The broker responds slowly or replicates late, while most others do not.
     Slow,
-    /// The broker is suspected. It first gets one canary partition.
+    /// The broker is suspected: its failure showed only while it led, so Tanist cannot tell whether
+    /// it is repaired. It first gets one canary partition.
     NeedsCanary,
-    /// The broker is suspected, and only a person can end that.
+    /// The broker is suspected: Tanist cannot tell whether it is repaired. The failback waits until
+    /// a person says that it is.
     NeedsPerson,
 }
 
@@ -333,7 +342,8 @@ pub struct PlanView {
     pub state: PlanState,
     pub plan: Plan,
     pub ruling: Option<GuardRuling>,
-    /// What the language model said about it, or its doubt about an earlier plan of the incident.
+    /// The language model's review of this plan, or its doubt about an earlier plan of the same
+    /// incident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub review: Option<Box<Review>>,
     pub topics: BTreeMap<TopicId, String>,
@@ -363,7 +373,7 @@ impl StatusView {
         self.nodes.len() == 1
     }
 
-    /// Returns the brokers that more nodes fail to reach than get a response from.
+    /// Returns the brokers that are unreachable for more nodes than they respond to.
     pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
         self.brokers
             .iter()
@@ -407,8 +417,8 @@ impl BrokerView {
         self.observations.len() < 2 * lagging
     }
 
-    /// Returns how long a node has not reached the broker. If several nodes cannot, the longest
-    /// time counts.
+    /// Returns for how long the broker has been unreachable. If several nodes cannot reach it,
+    /// returns the longest of their times.
     pub fn unreachable_for(&self) -> Duration {
         let silent = self
             .observations

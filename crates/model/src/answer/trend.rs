@@ -18,7 +18,8 @@ pub const KEPT_FOR: Duration = Duration::from_millis(STEP_MS * POINTS as u64);
 /// The series that answer one query. All of them end at the same time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TrendsView {
-    /// When the 30 s of the newest points began, in milliseconds since 1970 UTC.
+    /// The start of the 30 s interval that the newest points stand for, in milliseconds since 1970
+    /// UTC.
     pub newest_wall_ms: u64,
     pub trends: Vec<Trend>,
 }
@@ -34,8 +35,8 @@ pub struct Trend {
     pub points: Vec<Option<u32>>,
 }
 
-/// What a trend shows, and in which unit. A point has the highest value of its 30 s, except for
-/// leaders, where it has the last.
+/// The quantity that a trend shows, and its unit. A point has the highest value of its 30 s
+/// interval. Only for `Leaders`, it has the last value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
@@ -51,7 +52,8 @@ pub enum Measure {
 }
 
 impl Trend {
-    /// Returns the newest value. The 30 s of the first point may only just have begun.
+    /// Returns the newest known value of the first two points. The first point can be empty,
+    /// because its 30 s interval may only just have begun.
     pub fn now(&self) -> Option<u32> {
         self.points.iter().take(2).find_map(|point| *point)
     }

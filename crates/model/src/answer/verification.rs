@@ -19,7 +19,7 @@ pub struct AuditVerification {
     pub gaps: Vec<AuditGap>,
 }
 
-/// The records that an answer from the audit log could not use.
+/// The audit records that were missing when Tanist answered a question from the audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MissingAuditRecords {
     pub gaps: Vec<AuditGap>,
@@ -30,7 +30,8 @@ pub struct MissingAuditRecords {
     pub is_unreadable: bool,
 }
 
-/// A head of the chain that is stored in another place.
+/// A copy of the audit log's head (the number and hash of its last record) that is stored outside
+/// this node's audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeadCopy {
     pub source: HeadSource,
@@ -44,12 +45,14 @@ pub struct HeadCopy {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum HeadSource {
-    /// This node's redb: the last record that was synced to disk.
+    /// This node's Raft database (redb), which stores the last audit record that was synced to
+    /// disk.
     Checkpoint,
-    /// This node's state: the newest record that it knows to be committed.
+    /// This node's replicated state, which has the newest audit record that the node knows to be
+    /// committed.
     Committed,
     Peer(NodeId),
-    /// The person who asks has kept it outside of Tanist.
+    /// The person who asks for the verification has kept this head outside of Tanist.
     Given,
 }
 
@@ -75,7 +78,8 @@ pub enum ChainFault {
         source: HeadSource,
         source_last: RecordIndex,
     },
-    /// The head of `source` is in a gap, so it proves nothing.
+    /// The head that `source` has kept names a record in a gap of the audit log. That record is not
+    /// stored, so the head proves nothing.
     NotStored {
         index: RecordIndex,
         source: HeadSource,

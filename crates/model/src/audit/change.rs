@@ -27,7 +27,7 @@ pub struct Change {
     /// Why the person wants it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
-    /// Only for display.
+    /// When the change was requested, in milliseconds since 1970 UTC. Only for display.
     pub requested_wall_ms: u64,
     pub status: ChangeStatus,
     /// Who has approved it, and how many different people have to.
@@ -36,39 +36,46 @@ pub struct Change {
     /// When it last got all its approvals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved_at: Option<LogTime>,
-    /// When the review was recorded that its approvers see.
+    /// When the language model's review was recorded. This is the review that the people who
+    /// approve the change see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reviewed_at: Option<LogTime>,
-    /// The texts of the house rules against which people have approved it.
+    /// The texts of the house rules that the change breaks according to the language model. People
+    /// have approved the change in spite of them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub waived_rules: BTreeSet<String>,
-    /// The causes despite which a person lets it move leaders, although followers cannot fetch.
+    /// The obstacles to elections that a person has accepted. The change may move leaders in spite
+    /// of them, for example although followers cannot fetch.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted_obstacles: BTreeSet<ElectionObstacle>,
-    /// How many records its elections have deleted at least.
+    /// A lower bound for the records that the elections of this change have deleted.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub deleted_records: u64,
-    /// The brokers that were demoted when it was planned. Its plan makes one of them a preferred
-    /// leader only on purpose: to promote it, because a person says so, or for lack of another.
+    /// The brokers that were demoted when the change was planned. If the plan makes one of them a
+    /// preferred leader, that is on purpose: the change promotes the broker, a person has chosen
+    /// it, or there is no other candidate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub known_demotions: BTreeSet<BrokerId>,
     /// How many steps Kafka has accepted.
     pub steps_done: u16,
-    /// The partitions that it has given another leader, with their leader epoch before that.
-    /// Metadata with such an epoch is too old to judge the change. Empty once the change has ended.
+    /// The partitions that this change has given another leader, grouped by their leader epoch
+    /// before that election. Metadata that still shows such an epoch is too old to judge the
+    /// change. Empty once the change has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced_epochs: Vec<(LeaderEpoch, PartitionSet)>,
-    /// The brokers that led partitions instead of the planned ones after its last step.
+    /// The partitions that had another leader than planned after the change's last step, by that
+    /// leader.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_leaders: BTreeMap<BrokerId, PartitionSet>,
     /// Whether something remains to be removed at the end, such as a throttle.
     pub needs_cleanup: bool,
-    /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself
-    /// change its settings, so they keep their rates until they return. Without throttled replicas,
-    /// a rate limits nothing.
+    /// The brokers that still have the change's throttle rates, because they were down when the
+    /// throttle was removed. Only a broker itself can change its settings, so the rates stay until
+    /// it returns. They limit nothing while no replica is throttled.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub rates_left_on: BTreeSet<BrokerId>,
-    /// Why the next step is held back, if that is the last decision.
+    /// Why the next step is held back. `None` unless the newest decision about the change has held
+    /// it back.
     pub held: Option<Inaction>,
     /// How many attempts have failed since the last success.
     pub failed_attempts: u16,
@@ -76,28 +83,31 @@ pub struct Change {
     pub began: Option<(LogTime, Measurement)>,
     /// When the change was done, or ended otherwise.
     pub ended_at: Option<LogTime>,
-    /// Measured some minutes later.
+    /// What the change has done to the cluster. Tanist measures it some minutes after the change
+    /// has ended.
     pub effect: Option<ChangeEffect>,
     pub measured_at: Option<LogTime>,
     /// The reassignment throttle, if Tanist has lowered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
-    /// The throttles of somebody else that this change has replaced, as changes that restore them.
+    /// The throttles that somebody else had set before this change replaced them. Each entry is the
+    /// change of a setting that restores one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub foreign_throttles: Vec<SettingChange>,
     /// When Tanist last removed its own throttle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unthrottled_at: Option<LogTime>,
-    /// The sum of `Outcome::excess_records` over its plans.
+    /// The sum of `Outcome::excess_records` over the plans of this change: how many records its new
+    /// leaders lacked beyond the limits of their partitions.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub excess_records: u64,
-    /// The change whose plan was out of date. This one replaces it.
+    /// The earlier change that this one replaces, because the plan of that change was out of date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<ChangeId>,
-    /// Whether an AI assistant has suggested it in the name of this person.
+    /// Whether an AI assistant has suggested the change in the name of the person in `by`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_assistant: bool,
-    /// What the language model says about its first step.
+    /// The language model's review of the change's first step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub review: Option<Box<Review>>,
 }
@@ -108,7 +118,8 @@ pub struct Change {
 pub enum ChangeStatus {
     AwaitingApproval {
         expires_at: LogTime,
-        /// Only if the change would have started by itself.
+        /// Why the language model's review holds the change back. It is set only if the change
+        /// would otherwise have started without an approval.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         doubt: Option<HoldReason>,
     },
@@ -125,8 +136,8 @@ pub enum ChangeStatus {
     },
     /// Too few people approved it in time.
     Expired,
-    /// The cluster has changed since the plan was made, so that it cannot start any more, or has
-    /// not reached its goal.
+    /// The cluster has changed since the plan was made. As a result, the change cannot start any
+    /// more, or has not reached its goal.
     OutOfDate {
         why: ChangeRefusal,
     },
@@ -141,7 +152,8 @@ pub enum ChangeStatus {
 }
 
 impl ChangeStatus {
-    /// Returns whether a recovery has stopped because another replica than the best one leads.
+    /// Returns whether a recovery has stopped because Kafka has elected another replica than the
+    /// best one.
     pub fn has_elected_other_replica(&self) -> bool {
         matches!(
             self,
@@ -202,7 +214,8 @@ pub enum ChangeRecord {
         /// Whether the language model had said that the change breaks a house rule.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         against_rule: bool,
-        /// The objection of the guard that this approval overrides.
+        /// The followers because of which the guard has objected to the change's elections. This
+        /// approval overrides that objection.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         despite: Option<BlockingFollowers>,
     },
@@ -212,14 +225,16 @@ pub enum ChangeRecord {
         by: Option<Person>,
         request: Option<RequestId>,
     },
-    /// The first step follows.
+    /// The change is about to run its first step. `cluster` is a measurement of the cluster at this
+    /// moment.
     Began {
         cluster: Measurement,
         /// See [`Change::foreign_throttles`].
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         throttles: Vec<SettingChange>,
     },
-    /// The last status follows. See [`Change::other_leaders`].
+    /// Some partitions have other leaders than planned. The record with the change's final status
+    /// comes next. See [`Change::other_leaders`].
     OtherLeaders {
         leaders: BTreeMap<BrokerId, PartitionSet>,
     },
@@ -280,7 +295,8 @@ impl Change {
         change
     }
 
-    /// Returns the brokers because of which the running change may move no leader.
+    /// Returns the followers for which the guard holds back the elections of this running change.
+    /// `None` if the change does not wait for such followers.
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         if self.status != ChangeStatus::Running {
             return None;
@@ -317,7 +333,8 @@ impl Change {
                 };
 
                 moved.to.sort_by_key(|replica| replica != leader);
-                // Somebody else may have moved the partition to other brokers.
+                // Drop the partition from the plan if its real leader is not among the planned
+                // replicas. Somebody else has then moved it to other brokers.
                 moved.to.contains(leader)
             });
         }
@@ -325,8 +342,8 @@ impl Change {
         plan
     }
 
-    /// Returns the last step of the plan: it removes the throttle, and restores the one from
-    /// before.
+    /// Returns the last step of the plan. This step removes the change's throttle, and restores any
+    /// throttle that somebody else had set before.
     pub fn cleanup(&self) -> Option<ChangeStep> {
         let mut step = self.plan.finally.clone()?;
         if let ChangeStep::ChangeSettings { settings } = &mut step {
@@ -355,7 +372,7 @@ impl Change {
         let seconds = seconds
             .checked_mul(u64::from(left))?
             .checked_div(u64::from(all))?;
-        // Tanist may have lowered the limit.
+        // The reassignment takes longer than planned if Tanist has lowered the throttle since.
         let slower = planned.checked_div(self.throttle_bytes_per_s.unwrap_or(planned))?;
         seconds.checked_mul(slower).filter(|seconds| *seconds > 0)
     }

@@ -157,8 +157,9 @@ struct Unfinished {
 impl Assembler {
     /// Adds the next Raft entry. Returns a record if the entry completes it.
     ///
-    /// If the entry does not fit, returns an error and keeps the unfinished record, so a repeated
-    /// chunk does no harm. If the joined record does not match its digest, drops the record.
+    /// If the entry is malformed or is not the expected chunk, returns an error and keeps the
+    /// unfinished record. So a repeated chunk does no harm. If the joined record does not match its
+    /// digest, drops the record.
     pub fn push_entry(&mut self, entry: &[u8]) -> Result<Option<Vec<u8>>, ChunkError> {
         if entry.first() != Some(&b'{') {
             return self.push(Chunk::decode(entry)?);
@@ -168,7 +169,8 @@ impl Assembler {
                 "the record is too long for one entry",
             ));
         }
-        // A complete record between two chunks can only come from a new trio leader.
+        // Drop any unfinished record. A complete record between two chunks can only come from a new
+        // trio leader, so the remaining chunks will never arrive.
         self.unfinished = None;
         Ok(Some(entry.to_vec()))
     }
@@ -218,7 +220,8 @@ impl Assembler {
         }
     }
 
-    /// Returns whether this entry completes a record of several chunks, if it fits.
+    /// Returns whether this Raft entry is the last chunk of a record. It does not check whether the
+    /// earlier chunks have arrived.
     pub fn is_last_chunk(entry: &[u8]) -> bool {
         Chunk::decode(entry).is_ok_and(|chunk| chunk.number == chunk.total)
     }

@@ -20,18 +20,20 @@ use crate::failover::outcome::{FailoverStage, Outcome};
 use crate::failover::outlook::{BrokerFailure, Outage};
 use crate::failover::plan::{Action, Plan, Step};
 
-/// Up to this many partitions, writes work within about a second of the new metadata. Larger
-/// outages get only a lower bound ([`Unseen::ManyPartitions`]).
+/// The most partitions for which the length of an outage is exact. Up to this number, writes work
+/// within about a second after the metadata shows the new leaders. For larger outages, the length
+/// is only a lower bound ([`Unseen::ManyPartitions`]).
 pub const DEFINITE_PARTITIONS_MAX: u32 = 500;
 
 /// What one failure of a broker has cost clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cost {
     pub writes: WriteStop,
-    /// The part of that time in which a plan waited for a person.
+    /// How much of the write outage passed while a plan waited for a person's approval.
     #[serde(with = "Millis", rename = "approval_ms")]
     pub approval: Duration,
-    /// The most partitions that took no writes at once. The broker may only have followed them.
+    /// The highest number of partitions that refused writes at the same time. This includes
+    /// partitions in which the broker was only a follower.
     #[serde(default)]
     pub partitions_stalled: u32,
     /// How many partitions had too few working replicas, so that no new leader could help them.
@@ -41,7 +43,8 @@ pub struct Cost {
     pub left_clients_waiting: bool,
     /// How long writes stop if Kafka is left alone. `None` if that is not known.
     pub kafka_alone: Option<Outage>,
-    /// An estimate for mode `auto`, if Tanist had a sufficient plan but did not carry it out.
+    /// An estimate of how long writes would have stopped in mode `auto`. Present only if Tanist had
+    /// a plan for all partitions, but did not carry it out.
     #[serde(with = "OptionalMillis", rename = "in_mode_auto_ms")]
     pub in_mode_auto: Option<Duration>,
 }
@@ -61,18 +64,22 @@ impl Cost {
 pub struct CostMeter {
     /// The first precise diagnosis. A broker that starts again can look like another failure.
     kind: Option<FindingKind>,
-    /// Since when the broker had lagged in the metadata log before that.
+    /// When the broker began to lag in the metadata log, if it lagged before the diagnosis in
+    /// `kind`.
     lagged_since: Option<LogTime>,
     suspected_at: LogTime,
-    /// From the last sign of life until `suspected_at`. `None` before the first decision.
+    /// The time from the broker's last sign of life until `suspected_at`. `None` before the first
+    /// decision.
     #[serde(with = "OptionalMillis")]
     silence: Option<Duration>,
     left_clients_waiting: bool,
     has_led: bool,
-    /// Whether writes can have waited for it as a follower, Kafka had replaced it before Tanist
-    /// looked, or Tanist had no recent metadata.
+    /// Whether the failure may have blocked writes although no outage is recorded. That is possible
+    /// if writes can have waited for the broker as a follower, if Kafka had replaced the broker
+    /// before Tanist looked, or if Tanist had no recent metadata.
     may_have_hurt_unseen: bool,
-    /// Whether one of its partitions needs more than its leader for a write.
+    /// Whether the broker leads a partition with `min.insync.replicas` above 1, so that writes need
+    /// a follower too.
     needs_followers: bool,
 
     /// The sum of the outages that have ended.
@@ -87,14 +94,16 @@ pub struct CostMeter {
     #[serde(with = "Millis")]
     approval: Duration,
     asked_at: Option<LogTime>,
-    /// When Tanist first had a plan for all partitions that it did not carry out.
+    /// When Tanist first had a plan that covered all affected partitions, but did not carry the
+    /// plan out.
     planned_at: Option<LogTime>,
     has_acted: bool,
     returned_at: Option<LogTime>,
 }
 
 impl CostMeter {
-    /// Takes the next audit record of the incident. A new failure starts from zero.
+    /// Adds the next audit record of the incident. If the record opens a new failure, the cost
+    /// starts again from zero.
     pub fn note(&mut self, record: &AuditRecord) {
         let at = record.at;
         match &record.body {
@@ -184,13 +193,14 @@ impl CostMeter {
             return Some(Outage::Measured(time));
         }
 
-        // A broker that lagged before it stopped may have a hung disk, or may be fenced already.
+        // Give no estimate if the broker lagged in the metadata log before it stopped. Its disk may
+        // hang, or Kafka may have fenced it already.
         if self.lagged_since.is_some() || self.writes() == WriteStop::Unknown {
             return None;
         }
 
-        // Kafka shrinks the ISR after `replica.lag.time.max.ms`, which the audit records do not
-        // have.
+        // Give no estimate if Kafka would end the outage by shrinking the ISR. It does so after
+        // `replica.lag.time.max.ms`, and the audit records do not have that value.
         let failure = BrokerFailure::from_finding(self.kind?)?;
         let smaller_isr_helps = match failure {
             BrokerFailure::FollowersCutOff => !self.needs_followers,
@@ -201,7 +211,8 @@ impl CostMeter {
             return None;
         }
 
-        // Tanist's own figure leaves out the brokers' work on further partitions, so this one must.
+        // Limit the number of partitions, so that the two times can be compared. The measured time
+        // with Tanist also leaves out the time that brokers need to apply further partitions.
         let partitions = self.partitions.min(DEFINITE_PARTITIONS_MAX);
         let alone = failure.outage_without_tanist(partitions.into(), session_timeout);
         Some(match (alone, self.returned_at) {
@@ -218,8 +229,9 @@ impl CostMeter {
                 self.lagged_since.get_or_insert(since);
             }
 
-            // If a disk hangs, writes stop when the broker begins to lag. It responds until all its
-            // threads wait for the disk.
+            // If a disk hangs, count the outage from when the broker began to lag in the metadata
+            // log, because writes stop then. The broker still responds until all its threads wait
+            // for the disk.
             self.suspected_at = match self.lagged_since {
                 Some(lagged) if lags || finding.kind.hangs() => lagged.min(since),
                 _ => since,
@@ -245,7 +257,8 @@ impl CostMeter {
             return;
         };
 
-        // With Kafka alone, the outage would have ended now at the latest.
+        // Note when the broker responds again. With Kafka alone, the outage would have ended at
+        // that time at the latest.
         let mut votes = finding.votes.values();
         if self.has_acted && votes.any(|vote| vote.reachability == Some(Reachability::Recovering)) {
             self.returned_at.get_or_insert(at);
@@ -320,8 +333,8 @@ fn affects_clients(step: &Step) -> bool {
         || moves.any(|moved| moved.leader != Some(moved.new_leader))
 }
 
-/// Returns the time from the first suspicion until brokers showed the last step of a plan that
-/// clients wait for.
+/// Returns the time from the first suspicion until the brokers' metadata confirmed the plan's last
+/// step that affects clients.
 pub fn time_until_shown(plan: &Plan, outcome: &Outcome) -> Option<Duration> {
     let step = plan
         .steps
@@ -339,7 +352,7 @@ pub fn time_until_shown(plan: &Plan, outcome: &Outcome) -> Option<Duration> {
             )
         })?;
 
-    // The replicated state keeps whole milliseconds.
+    // Round down to whole milliseconds, because the replicated state stores no finer times.
     Some(Duration::from_millis(verified.after_us / 1000))
 }
 
@@ -385,9 +398,9 @@ pub fn silence_before(decision: &Decision) -> Duration {
 }
 
 impl WriteOutage {
-    /// Returns for how long any partition was blocked between two times, in milliseconds since 1970
-    /// UTC. Outages that overlap count once. The audit records come oldest first. `None` if they
-    /// show no outage in that period.
+    /// Returns for how long at least one partition was blocked between `from_ms` and `to_ms`, which
+    /// are milliseconds since 1970 UTC. Outages that overlap count once. The audit records come
+    /// oldest first. Returns `None` if they show no outage in that period.
     pub fn total<'a>(
         records: impl IntoIterator<Item = &'a AuditRecord>,
         from_ms: u64,

@@ -164,7 +164,8 @@ pub enum ExportCheck {
         head: ChainHead,
         gaps: Vec<AuditGap>,
     },
-    /// The requested head is in a gap or before the first record, so it proves nothing.
+    /// The head to compare with lies in a gap or before the first record of the export, so it
+    /// proves nothing.
     HeadNotStored(RecordIndex),
     BadHeader(String),
     Broken(ChainCheck),
@@ -276,7 +277,8 @@ pub fn verify_export(
     let mut gaps = Vec::new();
     let mut unrecorded: Vec<AuditGap> = Vec::new();
 
-    // Only a record counts. Anybody can copy a hash into the header or a gap, and go on from there.
+    // Take the hash for the wanted head only from a verified record. Anybody could copy that hash
+    // into the header or into a gap, and continue a forged chain from there.
     let mut hash_at_wanted = None;
     let mut note_head = |seen: ChainHead| {
         if wanted.is_some_and(|wanted| wanted.index == seen.index) {
@@ -381,7 +383,7 @@ mod tests {
         (lines, heads)
     }
 
-    /// Verifies the lines as bytes of a file.
+    /// Joins the lines into the bytes of a file, and verifies that file as an export.
     fn judge(lines: Vec<Vec<u8>>, wanted: Option<ChainHead>) -> ExportCheck {
         let file: Vec<u8> = lines
             .into_iter()

@@ -25,9 +25,9 @@ pub struct AuditGap {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditGapReason {
-    /// They were older than `audit.retention`. Such a gap begins with record 1.
+    /// The records were older than `audit.retention`. Such a gap begins with record 1.
     Expired,
-    /// Every node has said that it lacks them.
+    /// Every node has reported that it lacks the records.
     Lost,
 }
 
@@ -77,8 +77,8 @@ impl fmt::Display for AuditGap {
     }
 }
 
-/// Removes from `gaps` those that a record names. It reads only the fields that it needs, so it
-/// works with every version of records.
+/// Removes from `gaps` the gaps that this audit record names. The function reads only the fields
+/// that it needs, so it works with every version of the record format.
 pub fn remove_recorded(gaps: &mut Vec<AuditGap>, record: &[u8]) {
     #[derive(Deserialize)]
     struct GapRecord {

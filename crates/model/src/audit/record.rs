@@ -73,8 +73,8 @@ pub enum Body {
     /// lost. This pauses Tanist and all changes, and ends all waits for an approval.
     TrioRecovered {
         by: Person,
-        /// The SHA-256 of the restored file. `None` if the records come from the surviving node that
-        /// has written this one.
+        /// The SHA-256 of the backup file that was restored. `None` if there was no backup, and the
+        /// earlier records come from the surviving node that has written this record.
         backup: Option<Digest>,
     },
     /// The trio leader has asked another node to lead.
@@ -121,8 +121,8 @@ pub enum Body {
     FailedOverTogether(JointFailover),
     /// Partitions have stopped taking writes, or all take them again.
     WriteOutage(WriteOutage),
-    /// An open request can no longer reach Kafka's controllers, and they remove none of its
-    /// replicas.
+    /// The request of a fast failover is no longer a danger: it cannot reach Kafka's controllers
+    /// any more, and they are not removing any replica of its partitions.
     RequestEnded {
         request: OpenRequest,
         why: RequestEnd,
@@ -165,7 +165,7 @@ pub enum Body {
         reason: String,
         request: RequestId,
     },
-    /// An operator has ended it early.
+    /// An operator has ended the maintenance of these brokers early.
     MaintenanceEnded {
         brokers: BTreeSet<BrokerId>,
         by: Person,
@@ -180,7 +180,8 @@ pub enum Body {
     NodeSettingsChanged {
         node: NodeId,
         settings: NodeSettings,
-        /// Empty in the first such record of a node.
+        /// The settings that differ from the node's previous start. Empty in the first such record
+        /// of a node.
         changed: Vec<ComparedSetting>,
     },
     /// A node has started for the first time, or with another build of Tanist.
@@ -206,10 +207,12 @@ pub enum Body {
     AuditLogRebuilt {
         node: NodeId,
     },
-    /// The audit log goes on without these records.
+    /// Declares a gap: the audit log no longer stores the records in `gap`, and continues without
+    /// them.
     AuditGap {
         gap: AuditGap,
-        /// The gaps so far. The records that have named them may be in the new gap.
+        /// The gaps that were declared before. They are repeated here, because the records that
+        /// declared them may be in the new gap.
         earlier: Vec<AuditGap>,
     },
     IncidentClosed {

@@ -1,4 +1,4 @@
-//! The account of a time in which partitions took no writes with `acks=all`.
+//! Write outages: periods in which partitions accepted no writes with `acks=all`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,21 +11,23 @@ use crate::basics::time::{Millis, OptionalMillis, millis};
 
 /// An unbroken time in which at least one partition was blocked, as the trio leader has seen it.
 ///
-/// It is recorded in the incident of each broker that has a part in it, or in none. An audit record
-/// of an outage that goes on is replaced by the next one of the same incident.
+/// The outage is recorded in the incident of each broker that has contributed to it, or without an
+/// incident. If the outage still lasts, the next such audit record of the same incident replaces
+/// this one.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WriteOutage {
-    /// Until its end, or until this audit record.
+    /// How long the outage lasted. If it still lasts, the time until this audit record.
     #[serde(with = "Millis", rename = "lasted_ms")]
     pub lasted: Duration,
-    /// From its end until this audit record. `None` while it goes on.
+    /// The time from the end of the outage until this audit record. `None` while the outage lasts.
     #[serde(with = "OptionalMillis", rename = "ended_ago_ms")]
     pub ended_ago: Option<Duration>,
     /// The most partitions that were blocked at once.
     pub partitions: u32,
-    /// The same for those with too few running replicas, which no new leader could help.
+    /// The most partitions at once that had too few running replicas, so that no new leader could
+    /// help them.
     pub beyond_help: u32,
-    /// All brokers for which these partitions have waited.
+    /// All brokers that have blocked writes to a partition during this outage.
     pub brokers: BTreeSet<BrokerId>,
     pub unseen: BTreeSet<Unseen>,
 }
@@ -36,19 +38,22 @@ pub struct WriteOutage {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Unseen {
-    /// Only offsets show a wait for followers, and they are read every 5 s. So the outage may have
-    /// been that much shorter or longer.
+    /// Writes waited for followers. Only offsets show that, and Tanist reads them every 5 s. So the
+    /// outage may have been up to 5 s shorter or longer.
     BetweenReadings,
-    /// It had begun before the trio leader watched the cluster.
+    /// The outage had begun before the trio leader watched the cluster.
     Beginning,
-    /// The trio leader has changed, and the time without one is left out.
+    /// The trio leader has changed during the outage. The time without a trio leader is not
+    /// counted.
     WithoutTrioLeader,
-    /// Brokers show new metadata before they have applied it, which takes 2 ms for each partition.
+    /// The outage concerned so many partitions that it lasted noticeably longer than the metadata
+    /// shows. Brokers show new metadata before they have applied it, which takes 2 ms for each
+    /// partition.
     ManyPartitions,
 }
 
 impl WriteOutage {
-    /// Returns its length, and how sure that is.
+    /// Returns the length of the outage. The variant says how certain that length is.
     pub fn length(&self) -> WriteStop {
         if self.ended_ago.is_none() {
             WriteStop::Ongoing(self.lasted)
@@ -61,8 +66,8 @@ impl WriteOutage {
         }
     }
 
-    /// Returns its beginning and its end so far, given the time of its audit record. All are
-    /// milliseconds since 1970 UTC.
+    /// Returns when the outage began and when it ended. If it still lasts, the end is
+    /// `recorded_ms`, the time of its audit record. All times are milliseconds since 1970 UTC.
     pub fn span_ms(&self, recorded_ms: u64) -> (u64, u64) {
         let end = recorded_ms.saturating_sub(self.ended_ago.map_or(0, millis));
         (end.saturating_sub(millis(self.lasted)), end)

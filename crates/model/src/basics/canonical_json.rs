@@ -42,7 +42,7 @@ pub enum CanonicalError {
     Unserializable(String),
     #[error("not readable: {0}")]
     Unreadable(String),
-    /// The bytes are valid JSON but break a rule above.
+    /// The bytes are valid JSON, but break one of the rules at the top of this file.
     #[error("not canonical from byte {at} on")]
     NotCanonical {
         /// The offset of the first byte that differs from the canonical form.
@@ -62,7 +62,8 @@ pub fn to_canonical_bytes<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, C
     check_tree(&tree, 0)?;
     tree.sort_all_objects();
     let bytes = serde_json::to_vec(&tree).map_err(unserializable)?;
-    // The tree keeps only the last of two equal keys, which makes its text shorter.
+    // Detect repeated keys by the length. The tree keeps only the last of two equal keys, so its
+    // text is then shorter than the text of the original value.
     if bytes.len() != serde_json::to_vec(value).map_err(unserializable)?.len() {
         return Err(CanonicalError::DuplicateKey);
     }

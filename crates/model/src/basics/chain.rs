@@ -196,9 +196,9 @@ pub fn verify(after: ChainHead, links: impl IntoIterator<Item = ChainedRecord>) 
 pub enum HeadComparison {
     /// This node's chain contains the other head, and `newer_records` records after it.
     Contains { newer_records: u64 },
-    /// The last records are missing on this node. If the other head is from redb, they were lost.
-    /// If it is from another node, this node may still be catching up: compare again after a
-    /// committed read.
+    /// This node lacks the last records up to the other head. If that head is from this node's Raft
+    /// database (redb), the records were lost. If it is from another node, this node may still be
+    /// catching up: compare again after a committed read.
     RecordsMissing { records: u64 },
     /// The same record has two hashes: one of the chains was changed at this record or before it.
     Differs { at: RecordIndex },

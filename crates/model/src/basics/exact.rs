@@ -1,10 +1,10 @@
 //! Arithmetic that never wraps around.
 
-/// For a difference that only a bug could make negative. If a negative difference is possible and
-/// means "none", as between two readings of different age, use `saturating_sub`.
+/// Subtraction whose result only a bug could make negative. If a negative result is possible and
+/// should count as zero, as between two readings of different age, use `saturating_sub`.
 pub trait Minus {
-    /// Panics in tests and in the simulator if `smaller` is larger. A release returns zero then,
-    /// because a node must not stop during an outage.
+    /// Returns `self - smaller`. If `smaller` is larger, it panics in tests and in the simulator. A
+    /// release build returns zero instead, because a node must not stop during an outage.
     fn minus(self, smaller: Self) -> Self;
 }
 
@@ -22,7 +22,8 @@ macro_rules! impl_minus {
 
 impl_minus!(u8, u16, u32, u64, usize, std::time::Duration);
 
-/// Converts a number of things for audit records and answers, which use 32 bits.
+/// Converts a count to the 32 bits that audit records and answers use. A larger count becomes
+/// `u32::MAX`.
 pub fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
@@ -31,7 +32,7 @@ pub fn count(number: usize) -> u32 {
 mod tests {
     use super::*;
 
-    /// Fails if a profile switches the assertions off.
+    /// This test also fails if a Cargo profile switches debug assertions off.
     #[test]
     #[should_panic(expected = "1 - 2 is negative")]
     fn negative_difference_fails_in_tests() {

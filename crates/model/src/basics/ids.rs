@@ -116,8 +116,8 @@ number_id!(
     "an incident"
 );
 number_id!(
-    /// An operator's request. It is unique on the node that received it, which recognises repeated
-    /// requests by it.
+    /// The ID of an operator's request. It is unique on the node that received the request, and
+    /// lets that node recognise a request that is sent again.
     RequestId(u64),
     "r",
     "a request"
@@ -162,7 +162,7 @@ pub struct Person(pub String);
 
 /// Who has asked for a plan or a change. Some of Tanist's own requests need no approval.
 ///
-/// Audit records and the API show it as a name. No person can have Tanist's
+/// Audit records and the API show an actor only as a name. So no person may have the name "Tanist"
 /// ([`crate::settings::people::is_valid_name`]).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Actor {
@@ -172,7 +172,7 @@ pub enum Actor {
 }
 
 impl Actor {
-    /// Returns the name to show. That of a person comes from outside, and must be escaped.
+    /// Returns the name to show. A person's name is untrusted input, so the caller must escape it.
     pub fn name(&self) -> &str {
         match self {
             Self::Tanist => "Tanist",

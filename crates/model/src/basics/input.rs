@@ -29,12 +29,13 @@ impl DigestPrefix {
 }
 
 impl Reason {
-    /// Returns a text that a form replaces with what a person types.
+    /// Returns a placeholder for a reason. A form replaces it with the reason that a person types.
     pub fn to_fill_in() -> Self {
         Self("no reason given".to_owned())
     }
 
-    /// Returns the beginning of what a person has typed into the chat.
+    /// Makes a reason from a sentence that a person has typed into the chat. A long sentence is cut
+    /// off.
     pub fn from_sentence(sentence: &str) -> Option<Self> {
         sentence
             .chars()
@@ -110,7 +111,7 @@ impl FromStr for TopicName {
     fn from_str(text: &str) -> Result<Self, IdError> {
         let legal =
             |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
-        // Kafka's own rule.
+        // This is Kafka's own rule for topic names.
         if (1..=249).contains(&text.len()) && text.chars().all(legal) {
             return Ok(Self(text.to_owned()));
         }

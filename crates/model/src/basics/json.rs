@@ -1,7 +1,7 @@
 //! Helpers for types whose JSON form or schema cannot be derived.
 
-/// Gives types the schema of another one, in which they are written:
-/// `schema_as!(String: TopicId, Digest)`.
+/// Gives types the JSON Schema of the type as which they are serialized. For example,
+/// `schema_as!(String: TopicId, Digest)` describes both types as strings.
 macro_rules! schema_as {
     ($other:ty: $($name:ty),+) => { $(
         impl ::schemars::JsonSchema for $name {

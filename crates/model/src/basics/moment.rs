@@ -45,7 +45,7 @@ pub enum Day {
 pub enum Moment {
     At(Day, Time),
     WholeDay(Day),
-    /// The last time that the clock showed this: today, or else yesterday.
+    /// A time without a day. It means today, or yesterday if that time has not come yet today.
     TimeOfDay(Time),
     /// This long before the question.
     Ago(Duration),
@@ -72,9 +72,10 @@ pub enum TimeError {
 }
 
 impl Day {
-    /// Returns the date that this means today.
+    /// Returns the date of this day. `today` resolves relative days such as `Yesterday`.
     pub fn date(self, today: Date) -> Date {
-        // Only the first week of the year -9999 has no earlier days.
+        // The fallback to `today` is never used in practice: only the first week of the year -9999
+        // has no earlier days.
         match self {
             Self::Date(date) => date,
             Self::Today => today,
@@ -89,7 +90,8 @@ impl Moment {
         Self::At(Day::Date(at.date()), at.time())
     }
 
-    /// Replaces "5 min ago" and "yesterday" by what they mean now.
+    /// Turns a relative moment, such as "5 min ago" or "yesterday", into an absolute one, counted
+    /// from `now`.
     pub fn at(self, now: DateTime) -> Self {
         match self {
             Self::At(day, time) => Self::At(Day::Date(day.date(now.date())), time),
@@ -123,7 +125,8 @@ impl Period {
             let first_ms = until.first_ms(now_ms);
             match until {
                 Moment::WholeDay(_) => first_ms.saturating_add(DAY_MS - 1),
-                // At 03:30, "from 03:00 until 04:00" ends today.
+                // Move the end one day later if it would come before the start. At 03:30, "04:00"
+                // alone means yesterday, but "from 03:00 until 04:00" must end today.
                 Moment::TimeOfDay(_) if first_ms < from_ms => first_ms.saturating_add(DAY_MS),
                 _ => first_ms,
             }
@@ -158,7 +161,8 @@ impl FromStr for Day {
             return Ok(*day);
         }
 
-        // jiff would also accept a date with a time, and drop the time.
+        // Check the length, because jiff would also accept a date with a time, and would drop the
+        // time.
         match word.parse() {
             Ok(date) if word.len() == "2026-11-22".len() => Ok(Self::Date(date)),
             _ => Err(TimeError::NoDay(text.to_owned())),
@@ -233,7 +237,7 @@ serde_as_text!(Day, Moment);
 mod tests {
     use super::*;
 
-    /// A Monday.
+    /// The present time in these tests. The day is a Monday.
     const NOW: &str = "12-28T03:30:00";
 
     fn ms(time: &str) -> u64 {

@@ -1,4 +1,4 @@
-//! Finds what somebody may have meant by a name that does not exist.
+//! Finds similar names, to suggest them when somebody types a name that does not exist.
 
 use std::collections::BTreeSet;
 

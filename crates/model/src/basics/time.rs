@@ -22,12 +22,12 @@ impl Timestamp {
         Self(self.0.saturating_add(micros(span)))
     }
 
-    /// Stops at the start of the clock.
+    /// Returns the time `span` earlier, but not earlier than the start of the clock.
     pub fn minus(self, span: Duration) -> Self {
         Self(self.0.saturating_sub(micros(span)))
     }
 
-    /// Returns zero if `earlier` is later.
+    /// Returns the time that has passed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
@@ -49,7 +49,7 @@ impl LogTime {
         Self(self.0.saturating_add(millis(span)))
     }
 
-    /// Returns zero if `earlier` is later.
+    /// Returns the time that has passed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
@@ -80,7 +80,8 @@ fn micros(span: Duration) -> u64 {
 #[derive(Debug)]
 pub struct Millis;
 
-/// The same for an `Option<Duration>`.
+/// Writes an `Option<Duration>` as whole milliseconds or null. Use it with `#[serde(with =
+/// "OptionalMillis")]`.
 #[derive(Debug)]
 pub struct OptionalMillis;
 

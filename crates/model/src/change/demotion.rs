@@ -19,10 +19,10 @@ pub type ReplicaOrders = BTreeMap<PartitionId, Vec<BrokerId>>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Demotion {
     pub by: Actor,
-    /// From then on, Tanist promotes the broker as soon as it is in sync and no planned work goes
-    /// on. With `None`, a person has to promote it.
+    /// When the demotion ends. From then on, Tanist promotes the broker as soon as it is in sync
+    /// and no planned work goes on. With `None`, a person has to promote it.
     pub until: Option<LogTime>,
-    /// The same in milliseconds since 1970 UTC, for people and for other programs.
+    /// `until` in milliseconds since 1970 UTC, for people and for other programs.
     pub until_wall_ms: Option<u64>,
 }
 
@@ -38,8 +38,8 @@ pub enum DemotionEnd {
         #[serde(with = "Millis", rename = "lasts_ms")]
         lasts: Duration,
     },
-    /// When the planned work on it is over. If the broker is demoted already, the end of that
-    /// demotion applies too.
+    /// When the planned work on the broker is over. If the broker was demoted before, it also stays
+    /// demoted until that earlier demotion ends.
     AfterWork,
 }
 

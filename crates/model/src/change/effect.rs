@@ -8,17 +8,18 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::BrokerId;
 use crate::basics::time::Millis;
 
-/// What a change can make better or worse.
+/// The figures of a cluster that a change can make better or worse.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Measurement {
-    /// The broker that leads the most partitions: its share of the mean, in percent.
+    /// The highest number of partitions that a broker leads, in percent of the mean over all
+    /// brokers.
     pub leaders_percent: Option<u32>,
-    /// The broker to which producers write the most bytes: its share of the mean, in percent.
-    /// `None` if they write so little that it does not matter.
+    /// The broker to which producers write the most bytes, and its traffic in percent of the mean.
+    /// `None` if producers write so little that it does not matter.
     pub busiest_broker: Option<(BrokerId, u32)>,
     pub fullest_disk_percent: Option<u8>,
-    /// The smallest number of racks that a partition of the change has. `None` if Kafka knows no
-    /// racks.
+    /// The fewest racks over which the replicas of any partition of the change are spread. `None`
+    /// if Kafka knows no racks.
     pub racks: Option<u32>,
     /// How many partitions refuse writes with `acks=all`.
     pub refusing_writes: u32,
@@ -50,7 +51,7 @@ pub enum Worsening {
     RefusingWrites,
     /// More partitions have a replica that is not in sync.
     UnderReplicated,
-    /// A broker that leads more partitions because of the change is much busier than any broker was
-    /// before.
+    /// The change has given a broker more partitions to lead, and that broker is now much busier
+    /// than any broker was before.
     BusierBroker,
 }

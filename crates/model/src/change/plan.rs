@@ -33,7 +33,8 @@ pub struct ChangePlan {
 
 impl ChangePlan {
     /// Returns how many partitions get other replicas or leaders. Those that get both count twice.
-    /// Recovered partitions do not count, because they never wait for other changes.
+    /// The partitions of a recovery are not counted, because a recovery never waits for other
+    /// changes.
     pub fn partition_count(&self) -> usize {
         let count = |step: &ChangeStep| match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
@@ -44,8 +45,9 @@ impl ChangePlan {
         self.steps.iter().map(count).sum()
     }
 
-    /// Returns the room that the plan takes in the replicated state, as a number of moved
-    /// partitions. With its surviving replicas, a recovered partition is four times as large.
+    /// Returns how much room the plan takes in the replicated state. The unit is the size of one
+    /// moved partition. A recovered partition counts four times, because the plan also describes
+    /// its surviving replicas.
     pub fn stored_size(&self) -> usize {
         self.partition_count() + 4 * self.recoveries().count()
     }
@@ -196,7 +198,7 @@ pub struct SettingChange {
 pub enum SettingOwner {
     Topic(TopicId),
     Broker(BrokerId),
-    /// The value for all brokers without an own one.
+    /// The cluster-wide default, which applies to all brokers that have no value of their own.
     AllBrokers,
 }
 
@@ -220,7 +222,8 @@ impl SettingOwner {
 }
 
 impl ReplicaChange {
-    /// Returns whether the broker gains or loses its replica or the first place.
+    /// Returns whether the broker gains or loses its replica, or becomes or stops being the
+    /// preferred leader.
     pub fn involves(&self, broker: BrokerId) -> bool {
         self.from.contains(&broker) != self.to.contains(&broker)
             || self.from.starts_with(&[broker]) != self.to.starts_with(&[broker])
@@ -299,16 +302,17 @@ pub struct ChangePreview {
     pub bytes: Option<u64>,
     /// The limit for the traffic of each broker while data is moved.
     pub throttle_bytes_per_s: Option<u64>,
-    /// How long the reassignment takes at this limit.
+    /// How long the reassignment takes at the rate in `throttle_bytes_per_s`.
     pub seconds: Option<u64>,
     /// The fullest disk of the cluster after the change.
     pub fullest_disk: Option<DiskForecast>,
     /// The broker that sends or receives the most bytes of this change.
     pub busiest_broker: Option<(BrokerId, u64)>,
-    /// The broker with the most leaders: its share of the mean before and after, in percent.
+    /// The highest number of partitions that a broker leads, before and after the change, in
+    /// percent of the mean.
     pub leaders_percent: Option<(u32, u32)>,
-    /// The smallest number of racks that a partition of this change has, before and after. `None`
-    /// if Kafka knows no racks.
+    /// The fewest racks over which the replicas of any partition of the change are spread, before
+    /// and after it. `None` if Kafka knows no racks.
     pub racks: Option<(u32, u32)>,
     /// What another retention means for the disks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -322,11 +326,12 @@ pub struct RetentionForecast {
     pub bytes_now: u64,
     /// `None` if the topic then grows forever.
     pub bytes_then: Option<u64>,
-    /// Of all replicas together.
+    /// How fast the topic grows, summed over all its replicas.
     pub bytes_per_s: u64,
-    /// What Kafka deletes if the records are spread evenly over the old retention time and segments
-    /// are small. Tanist knows neither the age of the records nor the size of the segments. `None`
-    /// if Kafka keeps more than before.
+    /// An estimate of the bytes that a shorter retention deletes. Tanist knows neither the age of
+    /// the records nor the size of the segments. So it assumes that the records are spread evenly
+    /// over the old retention time, and that segments are small. `None` if Kafka keeps more than
+    /// before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_bytes_max: Option<u64>,
     /// Whether tiered storage has more records, which these sizes do not include.
@@ -348,15 +353,16 @@ pub struct DiskForecast {
 pub enum ChangeWarning {
     /// Records with the same key go to another partition afterwards.
     KeysMoveToOtherPartitions,
-    /// Consumers that begin at the end of a new partition miss the records from before they notice
-    /// it.
+    /// Consumers that start at the end of a new partition miss the records that arrive there before
+    /// they notice the partition.
     ConsumersMissRecords,
     /// Kafka Streams or Kafka Connect seems to own the topic, and may not accept other partitions.
     OwnedByApplication { application: String },
     /// These Kafka Streams applications read the topic, and their internal topics then have too few
     /// partitions.
     StopsStreams { applications: BTreeSet<String> },
-    /// It is not known whether the Kafka Streams applications that own these topics read the topic.
+    /// Kafka Streams applications own these internal topics, and it is not known whether they read
+    /// the changed topic. If they do, the change can stop them.
     MayStopStreams { internal_topics: BTreeSet<String> },
     /// Partitions stop accepting acks=all writes as soon as one replica fails.
     NoReplicaToSpare { replicas: u16, min_isr: u16 },
@@ -364,19 +370,23 @@ pub enum ChangeWarning {
     FewerReplicas { wanted: u16, replicas: u16 },
     /// Several replicas of a partition are in the same rack.
     SharedRacks { partitions: u32 },
-    /// Kafka deletes records that are older or in excess.
+    /// Kafka deletes records that the new setting no longer keeps, such as those beyond a shorter
+    /// retention.
     DeletesRecords,
-    /// Kafka deletes such records from tiered storage too. Their number is not known.
+    /// Kafka also deletes records from tiered storage that the new setting no longer keeps. Their
+    /// number is not known.
     DeletesRemoteRecords,
     /// Kafka may elect a leader that lacks records. It does so at once for partitions without a
     /// leader.
     UncleanElections,
-    /// Partitions that are larger than a broker's fair share. Only the producers can spread them.
+    /// Each of these partitions has more load than a broker's fair share, so moving it cannot
+    /// balance the brokers. Only the producers can spread that load.
     HotPartitions { partitions: Vec<PartitionId> },
     /// The optimiser has found more moves than one change can make. The most useful ones come
     /// first.
     MoreMoves { partitions: u32 },
-    /// The sizes of some replicas are unknown, so the cost is not.
+    /// The sizes of some replicas are unknown, so Tanist cannot tell how much data the change
+    /// moves.
     SizesUnknown,
     /// The topic belongs to Kafka itself.
     InternalTopic,
@@ -390,8 +400,8 @@ pub enum ChangeWarning {
     ManyFiles,
     /// Producers that send records with older or later timestamps get errors.
     RefusesTimestamps,
-    /// Kafka forgets which replicas of these partitions without a leader are complete. They are on
-    /// these brokers.
+    /// These partitions have no leader. If `min.insync.replicas` changes, Kafka forgets which of
+    /// their replicas have all acknowledged records. Those replicas are on `brokers`.
     ForgetsCompleteReplicas {
         partitions: NamedPartitions,
         brokers: BTreeSet<BrokerId>,
@@ -411,13 +421,15 @@ pub enum ChangeWarning {
     KeepsLeading { partitions: NamedPartitions },
     /// A recovery leaves these partitions without a leader.
     NotRecovered(Unrecovered),
-    /// The undo restores only the rest.
+    /// Somebody has changed these settings or partitions since the original change. The undo leaves
+    /// them alone, and restores only the rest.
     ChangedSince(ChangedSince),
 }
 
 impl ChangeWarning {
-    /// Returns whether a person has to approve the change even if it can be undone, because writes
-    /// can fail or records can be lost before that.
+    /// Returns whether this warning makes the change need a person's approval, even if the change
+    /// can be undone. That is so if writes can fail or records can be lost before anybody undoes
+    /// it.
     pub fn needs_approval(&self) -> bool {
         match self {
             Self::NoReplicaToSpare { .. }
@@ -445,19 +457,21 @@ impl ChangeWarning {
             | Self::InternalTopic
             | Self::OldValueUnknown
             | Self::AllowsFastFailover
-            // People must be able to stop Tanist at once.
+            // Ending failovers needs no approval, because people must be able to stop Tanist at
+            // once.
             | Self::EndsFailover
             | Self::ChangedSince(_) => false,
         }
     }
 }
 
-/// What an undo does not restore, because somebody has changed it since.
+/// The settings and partitions that an undo leaves alone, because somebody has changed them again
+/// since the original change.
 #[derive(
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
 pub struct ChangedSince {
-    /// Each with its owner, such as "retention.ms of orders".
+    /// The name of each setting with its topic or broker, such as "retention.ms of orders".
     pub settings: Vec<String>,
     /// Partitions that have other replicas now.
     pub partitions: NamedPartitions,

@@ -31,11 +31,12 @@ pub struct SurvivingReplica {
     /// The newest leader epoch in the log (KIP-101). `None` if the log has none, because it is
     /// empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Where that epoch begins. Logs without this epoch have other records from here on, or none.
+    /// The offset at which `last_epoch` begins. From this offset on, a replica without that epoch
+    /// has different records, or none.
     pub last_epoch_start: Offset,
     pub log_end_offset: Offset,
-    /// This replica knows that the records before this offset were acknowledged. Later ones may
-    /// have been, too.
+    /// The high watermark that this replica knows. The records before it were acknowledged. Later
+    /// records may have been acknowledged too.
     pub high_watermark: Offset,
     /// The first offsets of transactions whose end is not in this log, in ascending order.
     /// Consumers with `read_committed` stop at the first. `None` if the broker has not told.
@@ -45,20 +46,23 @@ pub struct SurvivingReplica {
 impl SurvivingReplica {
     /// Returns how good the replica is. Higher is better.
     ///
-    /// The epoch counts first. A former leader can have a long log of records that no follower has
-    /// replicated, and lack those that its successor has acknowledged.
+    /// The newest leader epoch counts first, and the log end offset only second. A former leader
+    /// can have a longer log with records that no follower has replicated, and still lack the
+    /// records that its successor has acknowledged.
     pub fn rank(&self) -> (Option<LeaderEpoch>, Offset) {
         (self.last_epoch, self.log_end_offset)
     }
 }
 
-/// What the election of a replica loses of the records that were acknowledged with acks=all.
+/// How many records that were acknowledged with acks=all are lost if a replica is elected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Loss {
-    /// Holds unless the replica's machine has lost power, and with it the last seconds of the log.
+    /// No such record is lost, unless the replica's machine has lost power and with it the last
+    /// seconds of its log.
     Nothing,
-    /// Counts offsets, so the marker at the end of a transaction counts as a record.
+    /// At least this many records are lost. The figure counts offsets, so the marker at the end of
+    /// a transaction counts as a record.
     AtLeast(u64),
     Unknown,
 }
@@ -121,8 +125,8 @@ pub enum MissingReplica {
     Down,
     /// Kafka accepts no list of replicas with this broker, so the recovery removes its replica.
     Unregistered,
-    /// Kafka 3.9 does not tell these apart. The recovery removes the replica only if Kafka refuses
-    /// the new order with it.
+    /// The broker is down or unregistered; Kafka 3.9 does not tell which. The recovery removes the
+    /// replica only if Kafka refuses a new replica order that names this broker.
     DownOrUnregistered,
 }
 
@@ -130,7 +134,8 @@ pub enum MissingReplica {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionRecovery {
     pub partition: PartitionId,
-    /// The epoch without a leader, in which the replicas were read. No log grows during it.
+    /// The leader epoch in which the replicas were read. The partition has no leader in this epoch,
+    /// so no log grows during it.
     pub leader_epoch: LeaderEpoch,
     /// The replicas before the recovery.
     pub replicas: Vec<BrokerId>,
@@ -151,9 +156,11 @@ pub enum RecoveryProgress {
     AwaitsElection,
     /// The best replica leads, or the topic was deleted.
     Done,
-    /// A replica leads that is neither the best replica nor one that Kafka has waited for.
+    /// This broker leads now. It has neither the best replica nor one of the last in-sync replicas,
+    /// for which Kafka was waiting.
     OtherLeader(BrokerId),
-    /// The plan no longer describes it, for example because a broker has returned or failed.
+    /// The plan no longer matches the partition, for example because a broker has returned or
+    /// failed.
     Changed,
 }
 
@@ -195,14 +202,16 @@ impl PartitionRecovery {
             return RecoveryProgress::Done;
         };
 
-        // Metadata from before the plan shows a leader that is long gone.
+        // This metadata is older than the plan, so it may show a leader that is long gone. Do not
+        // judge the election by it.
         if partition.leader_epoch < self.leader_epoch {
             return RecoveryProgress::Changed;
         }
 
         if let Some(leader) = partition.leader {
-            // The election raises the epoch by one, and the removal of a replica once more. After
-            // further elections, the metadata no longer shows who has won the first.
+            // Find out whether this leader has won the first election since the plan was made. That
+            // election raises the epoch by one, and the removal of a replica raises it once more.
+            // After further elections, the metadata no longer shows who has won the first.
             let has_lost_replica = partition.replicas.len() < self.replicas.len();
             let new_epochs = partition.leader_epoch.0.abs_diff(self.leader_epoch.0);
             let is_first_leader = new_epochs <= 1 + u32::from(has_lost_replica);
@@ -249,14 +258,15 @@ pub enum RecoveryObstacle {
     NotReadYet(BrokerId),
     /// This broker responds and may have the best replica, but Kafka elects no fenced broker.
     FencedButRunning(BrokerId),
-    /// A reassignment is still adding the best replica, and Kafka deletes it if that is cancelled.
+    /// A reassignment is still adding the best replica. Kafka would delete this replica if the
+    /// reassignment were cancelled.
     BestReplicaIsBeingAdded,
     /// Kafka accepts no new order of replicas that names a cordoned broker (KIP-1066).
     Cordoned,
-    /// One plan has no room for more partitions. The next one takes these.
+    /// The plan has reached its limit of partitions. These partitions are left to the next plan.
     PlanIsFull,
 }
 
-/// The partitions that stay without a leader, by reason. A list, because a reason with a broker
-/// cannot be a key in JSON.
+/// The partitions that a recovery leaves without a leader, by reason. This is a list and not a map,
+/// because a reason that contains a broker cannot be a key in JSON.
 pub type Unrecovered = Vec<(RecoveryObstacle, NamedPartitions)>;

@@ -16,7 +16,7 @@ use crate::kafka::metadata::NamedPartitions;
 /// Brokers that run, but get no replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ExcludedBrokers {
-    /// Until somebody returns them.
+    /// The brokers that were drained. They get no replicas until somebody requests their return.
     pub drained: BTreeSet<BrokerId>,
     pub maintenance: BTreeSet<BrokerId>,
 }
@@ -25,7 +25,8 @@ pub struct ExcludedBrokers {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Remainder {
-    /// These demoted brokers lead partitions that the plan has not named as kept.
+    /// These demoted brokers still lead partitions, although the plan did not say that they would
+    /// keep them.
     Leaders {
         brokers: BTreeSet<BrokerId>,
         partitions: NamedPartitions,
@@ -39,13 +40,14 @@ pub enum Remainder {
     Moves { partitions: NamedPartitions },
 }
 
-/// Why a request leads to no plan. `nearest` is the nearest request that would be allowed.
+/// Why a requested change gets no plan. In some variants, `nearest` is the most similar request
+/// that would be allowed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeRefusal {
     UnknownTopic {
         topic: TopicName,
-        /// The most similar one comes first.
+        /// The topics with similar names, the most similar one first.
         similar: Vec<String>,
     },
     UnknownPartition {
@@ -58,7 +60,7 @@ pub enum ChangeRefusal {
     },
     UnknownSetting {
         name: String,
-        /// The most similar one comes first.
+        /// The settings with similar names, the most similar one first.
         similar: Vec<String>,
     },
     InvalidValue {
@@ -98,8 +100,9 @@ pub enum ChangeRefusal {
         limit: u32,
         nearest: Box<ChangeRequest>,
     },
-    /// Kafka finds the offsets of a consumer group by the number of partitions. With another
-    /// number, they are lost.
+    /// The topic is internal to Kafka, so its partition count must not change. For example, Kafka
+    /// uses the count to find the committed offsets of a consumer group, and would lose them with
+    /// another count.
     FixedPartitions {
         topic: TopicName,
     },
@@ -141,7 +144,8 @@ pub enum ChangeRefusal {
         topic: TopicName,
         nearest: Box<ChangeRequest>,
     },
-    /// Another tool owns the topic and would undo the change. `patch` is what to apply there.
+    /// Another tool owns the topic and would undo the change. `patch` is the same change in a form
+    /// to apply with that tool.
     OwnedByTool {
         topic: TopicName,
         tool: TopicOwner,
@@ -174,11 +178,13 @@ pub enum ChangeRefusal {
         /// The brokers that are down and that Kafka waits for.
         awaited: BTreeSet<BrokerId>,
     },
-    /// A drain cannot empty its broker, which has replicas of these partitions.
+    /// The drain cannot empty the broker, because it has replicas of partitions that an ACL hides
+    /// from Tanist.
     HiddenPartitions(HiddenPartitions),
-    /// Kafka could not end the move of these partitions until this broker returns, because it has a
-    /// replica of them. `nearest` replaces its replicas. It is `None` if that would wait in turn
-    /// for the broker that the request drains.
+    /// This broker is down and has a replica of these partitions, so Kafka could not finish moving
+    /// them until it returns. `nearest` is the request that drains this broker. It is `None` if the
+    /// refused request itself drains a dead broker, because the two drains would wait for each
+    /// other.
     ReplicaDown {
         broker: BrokerId,
         partitions: NamedPartitions,
@@ -196,26 +202,29 @@ pub enum ChangeRefusal {
         partitions: NamedPartitions,
         leaders: BTreeSet<BrokerId>,
     },
-    /// Only admins change Tanist. Others may request an undo, and approve what an assistant
-    /// suggests.
+    /// The request would change Tanist's own settings or people, which only admins may do. It is an
+    /// undo or an assistant's suggestion, which other roles could request or approve.
     OnlyForAdmins,
-    /// Somebody has changed everything since that an undo would restore.
+    /// The undo has nothing left to restore, because somebody has since changed all of it again.
     ChangedSince(ChangedSince),
-    /// The change to undo has not ended. Kafka would move everything, and then move it back.
+    /// The change to undo has not ended yet. An undo now would let Kafka move all the data first,
+    /// and then move it back.
     NotEnded {
         change: ChangeId,
     },
-    /// A demotion of the broker has not ended. It could take effect after the promotion.
+    /// The broker cannot be promoted while this change, which demotes it, has not ended. The
+    /// demotion could take effect after the promotion.
     DemotionIsOpen {
         change: ChangeId,
     },
     /// A single node can only observe.
     SingleNode,
-    /// Tanist sends nothing in mode `observe`, so it could not end this change.
+    /// The mode cannot become `observe` while this change runs. Tanist sends nothing in that mode,
+    /// so it could not finish the change.
     ChangeIsRunning {
         change: ChangeId,
     },
-    /// The partitions of the plan have changed while it was made.
+    /// The partitions in the plan have changed while Tanist was making the plan.
     ClusterChanged,
     /// The change has no step left, but the metadata does not show its goal.
     Unfinished(Remainder),

@@ -10,8 +10,8 @@ use super::recovery::RecoveryScope;
 use crate::basics::ids::{BrokerId, ChangeId};
 use crate::basics::input::{Reason, TopicName};
 
-// The command line has another syntax for the variants that clap skips, and converts it
-// (`src/command_language/change.rs`).
+// clap skips some variants. The command line has a syntax of its own for them, and
+// `src/command_language/change.rs` converts it into these variants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::Subcommand)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeRequest {
@@ -167,7 +167,8 @@ pub enum BalanceGoal {
     Replicas,
 }
 
-/// A tool that keeps topics as it has described them, and would undo Tanist's changes.
+/// A tool that manages topics from its own descriptions of them, and so would undo Tanist's
+/// changes.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -278,8 +279,8 @@ impl ChangeCommand {
         }
     }
 
-    /// Returns the command that only shows the plan of this one. `None` if this one requests no
-    /// change.
+    /// Returns the command that previews the change which this command requests. Returns `None` if
+    /// this command requests no change.
     pub fn to_preview(&self) -> Option<Self> {
         let (Self::Propose { request, reason } | Self::Suggest { request, reason }) = self else {
             return None;
@@ -300,8 +301,9 @@ impl ChangeCommand {
         }
     }
 
-    /// Adds why the person wants the change. A setting of Tanist keeps it in its request, because
-    /// it is shown with the value.
+    /// Adds the person's reason for the change, unless the command has one already. For a setting
+    /// of Tanist itself, the reason goes into the request, because it is later shown with the
+    /// setting's value.
     pub fn give_reason(&mut self, given: Option<Reason>) {
         if let Self::Preview { request, reason }
         | Self::Propose { request, reason }

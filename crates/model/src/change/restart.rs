@@ -1,7 +1,8 @@
 //! A rolling restart of brokers and controllers.
 //!
-//! The nodes decide who is next and keep the progress. The command that restarts a process is in
-//! none of these types: only the call of `tanist restart` knows it, and runs it.
+//! The Tanist nodes decide which process is next, and store the progress. They never see the
+//! command that restarts a process. Only the running `tanist restart` program knows that command,
+//! and runs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,13 +35,13 @@ pub enum KafkaProcess {
 pub struct Restart {
     /// Who has begun it or resumed it last.
     pub by: Actor,
-    /// The only call of `tanist restart` that may run commands.
+    /// Identifies the one running `tanist restart` process that may run restart commands.
     pub call: RequestId,
     pub options: RestartOptions,
     pub status: RestartStatus,
     pub processes: BTreeMap<KafkaProcess, RestartPhase>,
-    /// The newest audit record about this restart. A step counts only if its sender has seen this
-    /// record.
+    /// The newest audit record about this restart. The nodes accept a step only if its sender has
+    /// seen this record.
     pub last_record: RecordIndex,
     pub last_record_at: LogTime,
     /// When it began and when its newest audit record was written, in milliseconds since 1970 UTC.
@@ -71,18 +72,18 @@ pub enum RestartStatus {
     Cancelled,
 }
 
-/// How far the restart of one process is. `went_down` says whether the nodes have seen it stop
-/// since its command began.
+/// How far the restart of one Kafka process is. `went_down` says whether the Tanist nodes have seen
+/// the process stop since its restart command began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPhase {
     Waiting,
-    /// It is next. Its leaders move away.
+    /// The process is restarted next. If it is a broker, Tanist first moves its leadership away.
     Chosen,
     CommandRuns {
         went_down: bool,
     },
-    /// The command has succeeded, or its call has died.
+    /// The restart command has succeeded, or the `tanist restart` process that ran it has died.
     CommandEnded {
         went_down: bool,
     },
@@ -90,11 +91,12 @@ pub enum RestartPhase {
     Restarted,
 }
 
-/// The surprise that has stopped a restart.
+/// The unexpected event that has stopped a rolling restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartStop {
-    /// There is no exit status if the command could not start, or if a signal has ended it.
+    /// The restart command for this process has failed. There is no exit status if the command
+    /// could not start, or if a signal has ended it.
     CommandFailed {
         process: KafkaProcess,
         exit_status: Option<i32>,
@@ -106,22 +108,24 @@ pub enum RestartStop {
         broker: BrokerId,
         incident: IncidentId,
     },
-    /// This change has ended without moving the leaders away.
+    /// This change should have demoted the next broker, but has ended without moving its leadership
+    /// away.
     NotDemoted(ChangeId),
     /// Partitions or the controllers cannot do without this process, so every restart of it
     /// interrupts them.
     WouldInterrupt(KafkaProcess),
     /// Somebody has paused Tanist, or has set the mode `observe`.
     MayNotAct,
-    /// The trio was restored or recovered, so later steps of the restart may be lost.
+    /// The trio was restored from a backup or recovered, so the audit records of the restart's
+    /// latest steps may be lost.
     TrioRecovered,
-    /// There was no progress for the timeout of the options.
+    /// The restart has made no progress for `RestartOptions::timeout`.
     TimedOut,
-    /// The call of `tanist restart` was interrupted, or had an error.
+    /// The `tanist restart` process was interrupted, or had an error.
     CallEnded,
 }
 
-/// What people and their calls of `tanist restart` request.
+/// A request about a rolling restart, from a person or from their running `tanist restart` process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartCommand {
@@ -132,7 +136,8 @@ pub enum RestartCommand {
         processes: Option<BTreeSet<KafkaProcess>>,
         options: RestartOptions,
     },
-    /// Goes on with the restart. An earlier call that still runs begins no further command.
+    /// Resumes the restart. If an earlier `tanist restart` process still runs, it may start no
+    /// further restart command.
     Resume {
         call: RequestId,
         options: RestartOptions,
@@ -151,9 +156,11 @@ pub enum RestartCommand {
 pub enum RestartStep {
     /// These processes are next. Tanist demotes the brokers among them.
     Choose(BTreeSet<KafkaProcess>),
-    /// The call runs the commands for these processes as soon as this step is recorded.
+    /// As soon as this step is recorded, `tanist restart` runs the restart command for each of
+    /// these processes.
     RunCommands(BTreeSet<KafkaProcess>),
-    /// The call has not run the command, because it learned too late that it may.
+    /// `tanist restart` has not run the restart command for this process, because the permission to
+    /// run it arrived too late.
     CommandSkipped(KafkaProcess),
     CommandSucceeded(KafkaProcess),
     WentDown(KafkaProcess),
@@ -253,7 +260,8 @@ impl Restart {
             .collect()
     }
 
-    /// Returns whether the broker has to stay demoted.
+    /// Returns whether the restart has chosen this broker or is restarting it now. The broker has
+    /// to stay demoted meanwhile.
     pub fn works_on(&self, broker: BrokerId) -> bool {
         let phase = self.processes.get(&KafkaProcess::Broker(broker));
         !self.has_ended()

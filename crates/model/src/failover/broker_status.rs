@@ -1,8 +1,8 @@
 //! What Tanist remembers about each broker. All nodes derive it from the committed audit records.
 //!
-//! Some failures show only while a broker leads, so their failover removes all signs of them. An
-//! incident tells people the story of a failure, but decisions read this status.
-//! `docs/internals/controller.md` shows the phases in a diagram.
+//! Tanist has to remember failures, because some of them show only while a broker leads. After the
+//! failover, no sign of them is left. Decisions read this status; an incident only tells people the
+//! story of a failure. `docs/internals/controller.md` shows the phases in a diagram.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,14 +25,16 @@ use crate::kafka::metadata::PartitionSet;
 /// How many earlier outages of a broker are remembered.
 pub const EARLIER_OUTAGES_MAX: usize = 10;
 
-/// For how long they are remembered.
+/// For how long the earlier outages of a broker are remembered.
 pub const EARLIER_OUTAGES_KEPT_FOR: Duration = Duration::from_hours(24);
 
-/// The default describes a broker against which Tanist holds nothing.
+/// What Tanist remembers about the failures of one broker. The default describes a broker without
+/// any known failure.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BrokerStatus {
-    /// A new failure replaces the whole value. All other fields survive it.
+    /// The broker's present outage, if it has one. A new failure replaces this whole value, while
+    /// all other fields of the status are kept.
     #[serde(skip_serializing_if = "is_default")]
     pub outage: Option<BrokerOutage>,
     #[serde(skip_serializing_if = "is_default")]
@@ -41,7 +43,8 @@ pub struct BrokerStatus {
     /// has neither an outage nor an alert.
     #[serde(skip_serializing_if = "is_default")]
     pub earlier_failures: BTreeMap<FindingKind, u16>,
-    /// With the time of the last finding for each. Only a [`Proof`] ends them.
+    /// The failures that the broker may still have although nothing shows them, each with the time
+    /// of its last finding. Only a [`Proof`] ends a suspicion.
     #[serde(skip_serializing_if = "is_default")]
     pub suspicions: BTreeMap<Suspicion, LogTime>,
     #[serde(skip_serializing_if = "is_default")]
@@ -49,7 +52,8 @@ pub struct BrokerStatus {
     /// `None` if `isolate.command` has not run since the broker was last healthy.
     #[serde(skip_serializing_if = "is_default")]
     pub isolation: Option<Isolation>,
-    /// Its fast failovers that can still change Kafka. The outage lasts until they have ended.
+    /// The requests of this broker's fast failovers that can still reach Kafka's controllers. The
+    /// broker's outage lasts until these requests have ended.
     #[serde(skip_serializing_if = "is_default")]
     pub open_requests: Vec<OpenRequest>,
     /// When its earlier outages began, oldest first: at most [`EARLIER_OUTAGES_MAX`], for
@@ -63,7 +67,8 @@ pub struct BrokerStatus {
 pub struct BrokerOutage {
     pub incident: IncidentId,
     pub cause: FindingKind,
-    /// Why the broker was down, while `cause` says that it is starting.
+    /// The failure from which the broker is restarting. It is set only while `cause` says that the
+    /// broker is starting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts_after: Option<FindingKind>,
     pub failed_at: LogTime,
@@ -72,10 +77,12 @@ pub struct BrokerOutage {
     #[serde(with = "Millis", rename = "found_after_ms")]
     pub found_after: Duration,
     pub phase: Phase,
-    /// How many of its plans have failed, although they may have changed something.
+    /// How many plans for this outage have failed, not counting those that have certainly changed
+    /// nothing.
     pub attempts: u16,
-    /// The sum of `Outcome::excess_records` over the plans of its failover, or over those of its
-    /// failback once it has recovered.
+    /// How many records the new leaders lacked beyond the limits of their partitions
+    /// (`Outcome::excess_records`). It is the sum over the plans of the failover, or over those of
+    /// the failback once the broker has recovered.
     #[serde(default, skip_serializing_if = "is_default")]
     pub excess_records: u64,
     /// The partitions from whose ISR Tanist has taken the broker.
@@ -83,30 +90,33 @@ pub struct BrokerOutage {
     /// The partitions whose leadership a failover has taken from the broker.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moved_away: PartitionSet,
-    /// Those that had returned to it, and were moved a second time. They get no third move, because
-    /// another tool probably wants them there.
+    /// The partitions whose leadership had returned to the failed broker, and that Tanist has moved
+    /// away a second time. Tanist does not move them a third time, because another tool probably
+    /// wants them on this broker.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moved_away_twice: PartitionSet,
-    /// Whether Kafka has neither responded to nor carried out a fast failover.
+    /// Whether Tanist has sent a fast failover for this outage that Kafka has neither responded to
+    /// nor carried out.
     pub has_failover_without_response: bool,
-    /// The canary partition that people were last asked to approve. Later plans keep it,
-    /// because an answer counts only for the same plan.
+    /// The canary partition that people were last asked to approve. Later plans use the same
+    /// partition, because an approval is valid only for an unchanged plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposed_canary: Option<PartitionId>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub reviews: OutageReviews,
-    /// The guard's objections in the last decision, if all of them are open requests.
+    /// The guard's objections in the last decision, if each of them is an open request of a fast
+    /// failover. While those requests stay open, Tanist need not plan the failback again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub held_by_requests: Vec<Objection>,
-    /// The loss of records for which its failover was left to a person. Otherwise, the plan would
-    /// start by itself just when replication heals, or under a new trio leader that lacks the
-    /// readings.
+    /// Set if Tanist has left the failover to a person, because it would delete too many records or
+    /// an unknown number. Tanist must remember this. Otherwise, the plan would start by itself just
+    /// when replication heals, or under a new trio leader that lacks the readings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss_left_to_person: Option<BlockingFollowers>,
 }
 
-/// What has happened since a broker's first failure. It survives new failures, and ends with the
-/// last outage.
+/// What has happened since a broker's first failure. Unlike an outage, it is kept when the broker
+/// fails again. It ends with the broker's last outage.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Repair {
     pub began_at: LogTime,
@@ -115,17 +125,17 @@ pub struct Repair {
     /// The purposes of the plans that a person has rejected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rejections: BTreeSet<Purpose>,
-    /// The fault whose failover a person has rejected, or was asked about because of missing
-    /// records. The rejection and the question end when this fault is over, or when another one
-    /// begins.
+    /// The broker's fault, if its failover is left to a person: a person has rejected the failover,
+    /// or was asked about it because it would delete records. The rejection or the question ends
+    /// when this fault is over, or when another fault begins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fault_left_to_person: Option<FindingKind>,
-    /// Whether a fast failover has removed replicas although Kafka responded to it in time. This
-    /// cluster then treats the request in another way than the tested ones.
+    /// Whether a fast failover has removed replicas although Kafka responded to it in time. If so,
+    /// this cluster handles the request differently from the tested Kafka releases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
-    /// The broker's last canary partition, if its followers did not fetch. The failback then waits
-    /// until they do, or until a person starts it again.
+    /// The broker's last canary partition, if the followers did not fetch it from the broker. The
+    /// failback then waits until they do, or until a person starts the failback again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_canary: Option<Canary>,
 }
@@ -134,7 +144,7 @@ pub struct Repair {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Restored {
-    /// They were not, or there were none.
+    /// The failover's changes were not undone, or it made none.
     #[default]
     No,
     ByFailback,
@@ -145,12 +155,13 @@ pub enum Restored {
 /// What follows from the language model's reviews of the plans for one outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OutageReviews {
-    /// When the failover began to wait for its review. A new trio leader does not wait anew.
+    /// When the failover began to wait for the language model's review. A new trio leader continues
+    /// this wait instead of starting it again.
     pub awaited_since: Option<LogTime>,
     /// Why the model doubts one of the plans. A person then decides about the failback.
     pub doubt: Option<HoldReason>,
-    /// Whether a house rule holds the failover back. It does not hold the failback, which takes
-    /// back what the failover has done.
+    /// Whether a house rule holds the failover back. Such a rule does not hold back the failback,
+    /// which only undoes the failover.
     pub rule_holds_failover: bool,
 }
 
@@ -164,7 +175,7 @@ pub enum Phase {
     Evacuated,
     /// `isolate.command` has been started.
     Isolated,
-    /// The broker shows no failure any more, and waits for its failback.
+    /// The broker shows no failure any more, and waits to get its leadership back.
     Recovering,
     /// The broker leads its canary partition, to show that it can.
     LeadsCanary(Canary),
@@ -176,31 +187,33 @@ pub enum Phase {
 pub struct Canary {
     pub partition: PartitionId,
     pub began_at: LogTime,
-    /// Whether the canary partition fails unless followers fetch a new record. Otherwise, it fails
-    /// only if they stay behind.
+    /// Whether the canary partition passes only if the followers fetch a new record from the
+    /// broker. If `false`, it also passes without new records, and fails only if a follower stays
+    /// behind.
     pub needs_fetch: bool,
 }
 
-/// A failure that may last although nothing shows it.
+/// A failure that a broker may still have although nothing shows it, because it shows only while
+/// the broker leads.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Suspicion {
     FollowersCutOff,
-    /// The same, while producers wrote with acks=1. If a canary partition fails, the next failover
-    /// deletes their records.
+    /// Followers could not fetch from the broker while producers wrote with acks=1. A canary
+    /// partition is then risky: if it fails, the next failover deletes those producers' records.
     FollowersCutOffWithAcksOne,
 }
 
-/// Why a broker may lead again.
+/// The evidence that ends a suspicion, so that the broker may lead again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Proof {
-    /// It leads a partition that gets records, and its followers replicate them.
+    /// The broker leads a partition that gets records, and the followers replicate them.
     FollowersFetched,
-    /// Its canary partition had no records to replicate. A suspected broker gets such a partition
-    /// only from a person.
+    /// The broker's canary partition had no records to replicate. A suspected broker gets such an
+    /// idle canary partition only if a person decides so.
     NothingToFetch,
     PersonAgrees(Person),
 }
@@ -210,13 +223,15 @@ pub enum Proof {
 #[serde(rename_all = "snake_case")]
 pub enum Transition {
     Recovered,
-    /// The broker does not lead its canary partition, so that partition shows nothing.
+    /// The broker does not lead its canary partition, so that partition cannot show whether the
+    /// broker is repaired.
     CanaryAbandoned,
-    /// The followers have not all fetched a new record in time. The broker keeps the partition: it
-    /// may be healthy, and another election would delete the records that only it has. If it is
-    /// broken, its writes get stuck, and an ordinary failover follows.
+    /// Not all followers have fetched a new record of the canary partition in time. The broker
+    /// still keeps that partition: it may be healthy, and another election would delete the records
+    /// that only it has. If the broker is broken, the partition's writes get stuck, and an ordinary
+    /// failover follows.
     CanaryFailed,
-    /// Its canary partition has passed, if it has one, and all suspicions end.
+    /// The broker is no longer suspected. If it has a canary partition, that partition has passed.
     Cleared(Proof),
 }
 
@@ -224,10 +239,12 @@ pub enum Transition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Eligibility {
     Yes,
-    /// It has lost its leadership recently. No requested change chooses it. A failover prefers
-    /// others, unless they lag or it has only paused once.
+    /// The broker has recently lost its leadership in a failover. No requested change chooses it as
+    /// a leader. A failover prefers other brokers, unless they lag or this broker has only paused
+    /// once.
     NotPreferred,
-    /// It is suspected. Tanist gives it one canary partition, and others only as a last resort.
+    /// The broker is suspected: Tanist cannot tell whether it is repaired. Tanist gives it one
+    /// canary partition, and other partitions only as a last resort.
     AfterCanary,
 }
 
@@ -249,8 +266,8 @@ pub enum Isolation {
 }
 
 impl BrokerStatus {
-    /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
-    /// ask this.
+    /// Returns whether the broker may become a leader, judging by its earlier failures. Failovers,
+    /// failbacks, changes and advice all use this function.
     pub fn may_lead(&self, now: LogTime) -> Eligibility {
         let cools_down = self
             .cool_down
@@ -265,8 +282,9 @@ impl BrokerStatus {
         }
     }
 
-    /// Returns how often the broker has failed, by kind, including its present outage. A broker
-    /// that somebody has shut down no longer keeps failing.
+    /// Returns how often the broker has failed, by kind, including its present outage. The result
+    /// is empty if somebody has shut the broker down, because it then no longer counts as failing
+    /// repeatedly.
     pub fn failures(&self) -> BTreeMap<FindingKind, u16> {
         let mut failures = self.earlier_failures.clone();
         match self.outage.as_ref().map(BrokerOutage::counts_as) {
@@ -285,8 +303,9 @@ impl BrokerStatus {
         self.outage.as_ref().map(|outage| &outage.phase)
     }
 
-    /// Returns whether [`Repair::fault_left_to_person`] is over as soon as the broker has no finding.
-    /// If followers did not fetch, it takes a [`Proof`].
+    /// Returns whether a fault is left to a person ([`Repair::fault_left_to_person`]), and ends as
+    /// soon as the broker has no finding. If the fault was that followers did not fetch, it ends
+    /// only with a [`Proof`].
     pub fn awaits_end_of_finding(&self) -> bool {
         let fault = self.repair.fault_left_to_person;
         fault.is_some_and(|fault| !fault.lacks_followers())
@@ -337,12 +356,14 @@ impl BrokerOutage {
         }
     }
 
-    /// Returns the kind as which the failure counts. A broker that starts again has still crashed.
+    /// Returns the kind under which this failure is counted. If the broker is starting again, that
+    /// is still the failure that brought it down, such as a crash.
     pub fn counts_as(&self) -> FindingKind {
         self.restarts_after.unwrap_or(self.cause)
     }
 
-    /// Returns `false` for a clean restart, and for a warning without a plan.
+    /// Returns whether this outage counts as a failure. A clean restart does not, and neither does
+    /// a warning for which no plan has run.
     pub fn is_failure(&self) -> bool {
         let kind = self.counts_as();
         self.has_had_plan() || kind.is_failure() || kind.is_gray()
@@ -355,7 +376,8 @@ impl BrokerOutage {
 }
 
 impl OutageReviews {
-    /// Returns why a failover that has waited for its review is left to a person.
+    /// Returns the language model's reason to leave the failover to a person. Returns `None` if
+    /// there is no such reason, or if the failover has not waited for a review.
     pub fn failover_doubt(&self) -> Option<HoldReason> {
         self.awaited_since?;
         if self.rule_holds_failover {
@@ -367,12 +389,13 @@ impl OutageReviews {
 }
 
 impl Suspicion {
-    /// Returns what remains of a finding when its signs are gone.
+    /// Returns the suspicion that remains after this finding has disappeared. Returns `None` if the
+    /// finding leaves no suspicion.
     pub fn of(finding: &Finding) -> Option<Self> {
         match finding.kind {
             FindingKind::FollowersCutOff | FindingKind::WritesStuck => Some(Self::FollowersCutOff),
-            // These also show while the broker only follows. It is repaired when it has been
-            // healthy for long enough.
+            // These failures also show while the broker is only a follower, so they leave no
+            // suspicion. The broker counts as repaired once it has been healthy for long enough.
             FindingKind::BrokerRecovering
             | FindingKind::BrokerShutDown
             | FindingKind::LeaderUnreachable

@@ -28,12 +28,13 @@ pub struct Decision {
     pub snapshot: Box<Snapshot>,
     pub plan: Option<Plan>,
     pub plan_digest: Option<PlanDigest>,
-    /// Whether the plan was made earlier, and has waited for a person since. Only the guard has
-    /// judged it on this snapshot.
+    /// Whether the plan was made from an earlier snapshot, and has waited for a person since. Only
+    /// the guard has then used this decision's snapshot, to check the plan again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_earlier_plan: bool,
     pub ruling: Option<GuardRuling>,
-    /// The result of the review, also if none was requested. `None` until the review arrives.
+    /// The result of the language model's review. It is also set if no review was requested. `None`
+    /// while the review has not arrived.
     pub review: Option<ReviewOutcome>,
     pub verdict: DecidedAction,
 }
@@ -44,7 +45,8 @@ impl Decision {
         self.ruling.as_ref()?.blocking_followers()
     }
 
-    /// Returns the new leaders for whose missing records the plan needs an approval.
+    /// Returns the brokers because of which the plan needs an approval, if the reason is that its
+    /// elections could delete too many records.
     pub fn followers_with_missing_records(&self) -> Option<&BlockingFollowers> {
         self.blocking_followers()
             .filter(|followers| followers.may_lack_records())
@@ -60,7 +62,8 @@ pub enum DecidedAction {
         /// How long after the proposal of this audit record the first step may be sent.
         #[serde(with = "Millis", rename = "valid_for_ms")]
         valid_for: Duration,
-        /// After a failover, other brokers are preferred as new leaders until then.
+        /// After a failover, Tanist prefers other brokers than the failed one as new leaders until
+        /// this time.
         cool_down_until: LogTime,
     },
     /// The mode is `observe`. The plan would have been sent.
@@ -93,17 +96,20 @@ pub enum Inaction {
     WarningOnly(FindingKind),
     Held(Vec<Objection>),
     NoPlan(NoPlan),
-    /// The broker has failed together with this one, and one plan covers both.
+    /// This broker has failed together with the one named here. The plan for the named broker
+    /// covers both.
     InPlanFor(BrokerId),
     /// The plan was carried out as often as one incident allows, and the failure remains.
     RetriesExhausted,
-    /// The plan would expire before it is sent. Only dry runs say this: a real failover tries.
+    /// The brokers respond so slowly that the plan would expire before it is sent. Only dry runs
+    /// give this reason: in a real failure, Tanist tries anyway.
     BrokersTooSlow,
     /// The failover begins to wait for the language model (`llm.failover_waits`).
     AwaitsReview,
-    /// Other replicas have fallen behind while a change moves data, which could be the reason.
+    /// A change waits, because other replicas have fallen behind while it moved data. The change
+    /// could be the cause.
     ReplicasBehind,
-    /// A change moves data to this broker, which is down.
+    /// A change waits, because the broker to which it moves data is down.
     BrokerDown(BrokerId),
 }
 
@@ -143,7 +149,8 @@ impl Inaction {
         }
     }
 
-    /// Returns whether a failback waits for more than time.
+    /// Returns whether a failback waits for a problem to end, and not only for the broker to stay
+    /// healthy long enough.
     pub fn is_obstacle_to_failback(&self) -> bool {
         matches!(
             self,
@@ -151,7 +158,8 @@ impl Inaction {
         )
     }
 
-    /// Returns the brokers because of which the guard allows no new leader.
+    /// Returns the followers because of which the guard holds an election back. Returns `None` if
+    /// Tanist does not act for another reason.
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         let Self::Held(objections) = self else {
             return None;
@@ -218,7 +226,8 @@ pub enum NoPlan {
     /// leadership.
     NothingAffected,
     NoEligibleReplica(PartitionSet),
-    /// Other replicas can lead these partitions as soon as this reason has ended.
+    /// The election of these partitions is postponed for the given reason. Other replicas can lead
+    /// them as soon as that reason is gone.
     ElectionPostponed(Ineligible, PartitionSet),
     /// Kafka refuses every new order of these partitions, because they have a replica on this
     /// unregistered broker.
@@ -227,19 +236,19 @@ pub enum NoPlan {
     /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it
     /// returns or Kafka fences it.
     BrokerNeeded(PartitionSet),
-    /// The broker leads nothing, and these partitions would accept writes without it. But they get
-    /// no fast failover.
+    /// The failed broker leads nothing, and these partitions would accept writes if it left their
+    /// ISRs. But they get no fast failover, for the given reasons.
     LeftInIsr(Vec<LeftInIsr>),
     /// The broker has not been healthy for long enough to lead again.
     NotStableYet,
     /// The broker responds slowly or replicates late, so it does not lead again yet.
     Slow,
-    /// When the broker led one partition again, the followers did not fetch from it.
+    /// The recovered broker has led a canary partition, and the followers did not fetch from it.
     NotReplicated,
     /// The broker is suspected, and no canary partition can show whether it is repaired.
     NotProven,
-    /// These partitions cannot get their original leader back yet. If others wait for another
-    /// reason, that is named when this one has ended.
+    /// These partitions cannot get their original leader back yet, because of this obstacle. If
+    /// other partitions have other obstacles, those are reported once this one is gone.
     NotReadyToRestore(RestoreObstacle, PartitionSet),
 
     NothingToRestore,
@@ -251,7 +260,7 @@ pub enum NoPlan {
 pub enum RestoreObstacle {
     /// The original leader, or the broker that has returned, is not in the ISR.
     NotInSync(BrokerId),
-    /// Too few replicas are in the ISR. These are not.
+    /// Too few replicas are in the ISR. The brokers named here are out of sync.
     TooFewInSync(BTreeSet<BrokerId>),
     Reassigning,
     /// Kafka refuses the list of replicas, because this broker is cordoned or not registered.

@@ -15,7 +15,8 @@ use crate::basics::ids::BrokerId;
 use crate::kafka::metadata::PartitionSet;
 use crate::settings::definition::SettingValue;
 
-/// On which Kafka releases Tanist uses fast failovers. Later values are bolder.
+/// On which Kafka releases Tanist uses fast failovers. Each variant allows more than the one
+/// before.
 #[derive(
     Debug,
     Clone,
@@ -65,11 +66,12 @@ impl KafkaRelease {
     pub const V4_3: Self = Self(30);
     /// Kafka 4.4.
     pub const V4_4: Self = Self(33);
-    /// Any release of Confluent Server. It names a `metadata.version` of Apache Kafka, but has its
-    /// own controller code.
+    /// Any release of Confluent Server. It reports a `metadata.version` of Apache Kafka, but has
+    /// its own controller code.
     pub const CONFLUENT: Self = Self(-1);
 
-    /// `make differential` has recorded what each of these does with the request. Oldest first.
+    /// The releases on which fast failovers are tested, oldest first. `make differential` has
+    /// recorded how each of them handles the request of a fast failover.
     pub const TESTED: [(Self, &str); 6] = [
         (Self::V3_9, "3.9"),
         (Self::V4_0, "4.0"),
@@ -116,36 +118,43 @@ pub enum NoFastFailover {
     /// `act.fast_failover` is `never`.
     SwitchedOff,
     UntestedRelease,
-    /// Kafka has not responded to an earlier request of this kind.
+    /// Kafka has not responded to the request of an earlier fast failover.
     NoResponse,
     Reassigning,
     /// Kafka might refuse a list of these replicas, because a broker is cordoned or not registered.
     ReplicaRefused,
-    /// A late request would also remove the replica that is out of sync.
+    /// Another replica of the partition is out of sync. If the request arrived late, Kafka would
+    /// remove that replica too.
     ReplicaOutOfSync,
     /// Another replica is on a failed broker too, and is about to leave the ISR.
     OtherReplicaFailed,
-    /// The request begins a new leader epoch, in which a throttle would hold another follower back.
+    /// A fast failover begins a new leader epoch, in which a replication throttle would keep
+    /// another follower from fetching.
     ThrottleExhausted,
-    /// The broker may recover before Kafka drops it, and a throttle would delay its return.
+    /// The failed broker may recover before Kafka drops it from the ISR. If Tanist removed it now,
+    /// a replication throttle would delay its return to the ISR.
     ThrottledReturn,
-    /// In the new leader epoch, a healthy transaction coordinator would load its logs again. That
-    /// would take longer than Kafka needs to remove the broker.
+    /// A fast failover begins a new leader epoch, in which a healthy transaction coordinator would
+    /// load its logs again. That would take longer than Kafka needs to remove the failed broker by
+    /// itself.
     CoordinatorWouldReload,
-    /// Fewer than `min.insync.replicas` would be left.
+    /// Without the failed broker, the ISR would have fewer than `min.insync.replicas` members.
     TooFewReplicas,
     /// The broker is only silent and may be pausing, and the ISR would shrink to one member.
     OnlyOtherReplica,
-    /// The broker is only silent and may be pausing, and has too many busier partitions.
+    /// The broker is only silent and may be pausing. Tanist then changes only its busiest
+    /// partitions at first, and this partition is not among them.
     MayOnlyPause,
     MinIsrUnknown,
-    /// Kafka's controllers may not know the log directories of the replicas yet, and could halt.
+    /// Kafka's controllers may not know the log directories of the replicas yet. The request of a
+    /// fast failover could then halt the controllers.
     DirectoriesUnknown,
     /// No other replica can lead.
     NoOtherLeader,
 }
 
-/// The request of a fast failover that can still cost these partitions a replica.
+/// A request of a fast failover that is not finished. It can still make Kafka remove a replica of
+/// these partitions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct OpenRequest {
     pub partitions: PartitionSet,
@@ -154,15 +163,16 @@ pub struct OpenRequest {
     pub held_by: BTreeSet<BrokerId>,
 }
 
-/// Why an open request can no longer reach the controllers.
+/// Why the open request of a fast failover is no longer expected to reach Kafka's controllers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestEnd {
     Responded,
-    /// The brokers that may have held it have stopped, or have been connected to the controllers
-    /// for long enough.
+    /// No broker can still forward the request. Each broker that may have held it has stopped, or
+    /// has been connected to the controllers for so long that it would have forwarded it.
     NoLongerHeld,
-    /// A broker may still hold it, but Tanist has waited for 30 minutes, and repairs must go on.
+    /// A broker may still forward the request. But Tanist has waited for 30 minutes and stops
+    /// waiting, because repairs must go on.
     GivenUp,
 }
 

@@ -69,18 +69,19 @@ pub enum Ballot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CatchUpResult {
     pub state: MetadataLagState,
-    /// Metadata records since the broker became unreachable, as counted by the node that saw most
-    /// of them.
+    /// How many metadata records were written since the broker became unreachable. This is the
+    /// highest count of any node.
     pub records_since_unreachable: u32,
-    /// Whether the broker lagged behind any of these records.
+    /// Whether the broker has lagged behind any metadata record that was written since it became
+    /// unreachable.
     pub lagged_since_unreachable: bool,
     /// Consecutive metadata records that the broker has fetched in time.
     pub caught_up_records: u32,
 }
 
 impl Finding {
-    /// Returns whether nothing but stuck partitions speaks against the broker. Its plan then leaves all
-    /// other partitions alone.
+    /// Returns whether stuck partitions are the only evidence against the broker. The plan then
+    /// changes only those partitions.
     pub fn concerns_only_stuck_partitions(&self) -> bool {
         let mut seen = self.votes.values().filter_map(|vote| vote.gray_failure);
         matches!(

@@ -71,10 +71,11 @@ pub struct GrayFailure {
     /// Time since its first sign.
     #[serde(with = "Millis", rename = "lasts_ms")]
     pub lasts: Duration,
-    /// How many partitions show it. It can affect more, because Tanist reads only some of them
-    /// every second.
+    /// How many partitions show the failure. It can affect more, because Tanist reads only some
+    /// partitions every second.
     pub partitions: u32,
-    /// `false` if the same signs can have a harmless cause. A person then decides.
+    /// Whether the failure is certain. It is `false` if the same signs can have a harmless cause,
+    /// and a person then decides.
     pub is_certain: bool,
     /// Whether writes have stood still for half of `replica.lag.time.max.ms`. Doubts about the cause
     /// then no longer delay a failover, because Kafka is about to shrink the ISRs.
@@ -83,7 +84,8 @@ pub struct GrayFailure {
 }
 
 impl FindingKind {
-    /// Says what is wrong with the broker of this name. Prompts use other names than people do.
+    /// Returns a sentence that says what is wrong with a broker. The caller passes the broker's
+    /// name, because prompts for the language model use other names than texts for people.
     pub fn problem(self, broker: &str) -> String {
         match self {
             Self::BrokerRecovering => format!("{broker} is starting"),
@@ -145,8 +147,8 @@ impl FindingKind {
         self.is_failure() || matches!(self, Self::BrokerShutDown | Self::BrokerRecovering)
     }
 
-    /// Returns `true` if a broker that had the fault `earlier` now needs a failover for another one.
-    /// Returns `false` if this kind can be a new name for that fault.
+    /// Returns `true` if this kind needs a failover, and is a different fault than `earlier`.
+    /// Returns `false` if both kinds can be diagnoses of the same fault.
     pub fn is_other_fault_than(self, earlier: Self) -> bool {
         let can_be_renamed = |from: Self, to: Self| match from {
             Self::LeaderUnreachable => to.is_failure() || to.hangs(),

@@ -20,8 +20,8 @@ pub type Maintenances = BTreeMap<BrokerId, Maintenance>;
 pub struct Maintenance {
     pub by: Person,
     pub reason: String,
-    /// Decides when it ends.
+    /// When the maintenance ends, in log time.
     pub until: LogTime,
-    /// The same in milliseconds since 1970 UTC, for people and for other programs.
+    /// `until` in milliseconds since 1970 UTC, for people and for other programs.
     pub until_wall_ms: u64,
 }

@@ -6,11 +6,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What partitions lack beyond their own limits may add up to this in a whole failover, failback or
-/// change. All plans of it share the sum.
+/// Each partition has a limit for the records that its new leader may lack. This constant limits
+/// the records beyond those limits, summed over all partitions and all plans of one failover,
+/// failback or change.
 pub const EXCESS_RECORDS_MAX: u64 = 1_000;
 
-/// The limit of a quiet partition. Producers with acks=all that write rarely stay below it.
+/// The lowest limit for the records that the new leader of a partition may lack. It applies to
+/// partitions with little traffic. Producers with acks=all that write rarely stay below it.
 const PARTITION_LIMIT_RECORDS_MIN: u64 = 10;
 
 /// What an in-sync follower lacks of its leader's log.
@@ -18,10 +20,11 @@ const PARTITION_LIMIT_RECORDS_MIN: u64 = 10;
 pub struct MissingRecords {
     /// The records in the leader's last reading that the follower is not known to have.
     pub records: u64,
-    /// What the follower lacked just after a reading of the leader. It has fetched some of these
-    /// records since, but a leader that runs has written as many. 0 until that is measured.
+    /// How many records the follower lacked just after a reading of the leader's log end offset.
+    /// The follower has fetched some of them since, but a running leader has written as many new
+    /// ones. 0 until the lag is measured.
     pub lag_records: u64,
-    /// See [`partition_limit`].
+    /// How many records the follower may lack in this partition. See [`partition_limit`].
     pub limit_records: u64,
 }
 
@@ -32,12 +35,12 @@ impl MissingRecords {
     }
 }
 
-/// Returns how many records one partition may lack: a second of the traffic that it had before its
-/// followers fell behind.
+/// Returns how many records the new leader of a partition may lack: one second of the traffic that
+/// the partition had before its followers fell behind.
 ///
-/// A broker reads no further request of a producer with acks=all while one waits, so these
-/// producers add less than that. The newest rate will not do: it collapses when they wait, and would
-/// let a burst excuse itself.
+/// Producers with acks=all stay below this limit, because a broker reads no further request of such
+/// a producer while one waits for the followers. The newest rate would be a bad limit: it collapses
+/// while these producers wait, and a burst of records would raise its own limit.
 pub fn partition_limit(earlier_records_per_s: u64) -> u64 {
     earlier_records_per_s.max(PARTITION_LIMIT_RECORDS_MIN)
 }

@@ -28,11 +28,13 @@ pub const LOG_END_OFFSET_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time between two regular readings of a broker's log directories.
 pub const LOG_DIRS_INTERVAL_MAX: Duration = Duration::from_mins(2);
 
-/// The slowest round trip to the surviving brokers with which a failover works. Two of them, the
-/// commit and the controller's work must fit into the 0.8 s of an intent (decision 2).
+/// The slowest round trip to the surviving brokers with which a failover still works. A plan is
+/// valid for 0.8 s after it is proposed to Raft (decision 2). Two round trips, the Raft commit and
+/// the work of Kafka's controller must fit into that time.
 pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(330);
 
-/// The slowest commit of an intent that leaves time for two of these round trips.
+/// The slowest Raft commit of a plan that still leaves time for two round trips of `ROUND_TRIP_MAX`
+/// before the plan expires.
 pub const COMMIT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// One observation of this node. It never leaves the node.
@@ -49,8 +51,8 @@ pub enum Fact {
     Ping {
         broker: BrokerId,
         listener: Listener,
-        /// Only the response to a request that was sent after a failure shows that the broker works
-        /// again.
+        /// When the ping was sent. A response shows that a failed broker works again only if its
+        /// ping was sent after the failure.
         sent_at: Timestamp,
         outcome: PingOutcome,
     },
@@ -60,8 +62,8 @@ pub enum Fact {
         listener: Listener,
         event: ConnectionEvent,
     },
-    /// Whether the broker accepts another connection while the ones that are open work. With the
-    /// reason if it does not.
+    /// The result of an attempt to open another connection to a broker whose open connections work.
+    /// `error` says why the attempt has failed, if it has.
     NewConnection {
         broker: BrokerId,
         error: Option<ProbeError>,
@@ -98,12 +100,12 @@ pub enum Fact {
     },
     /// The response to [`ProbeRequest::LeaderEpochEnds`].
     LeaderEpochEnds(EpochEndsReading),
-    /// What a broker has said about itself on a new connection.
+    /// The Kafka release that a broker has reported on a new connection.
     Release {
         broker: BrokerId,
         release: KafkaRelease,
     },
-    /// Kafka has responded to a request of this node after the step had ended.
+    /// Kafka has responded to this node's request of a fast failover after the step had ended.
     LateResponse(OpenRequest),
     /// How well this node itself runs.
     LocalHealth(LocalHealthSample),
@@ -175,8 +177,9 @@ pub enum ProbeRequest {
     Quorum {
         excluded: BTreeSet<BrokerId>,
     },
-    /// Lets the regular readings of the next seconds cover these partitions, also in a large
-    /// cluster. Repeat it for as long as a plan may need them.
+    /// Makes the regular readings of the next seconds cover these partitions, even in a large
+    /// cluster, where they normally cover only a part. Repeat the request for as long as a plan may
+    /// need the partitions.
     Watch(ReadScope),
     /// The metadata and the reassignments in progress, requested from brokers that are not
     /// excluded. It covers at least the partitions of the excluded brokers.
@@ -188,7 +191,7 @@ pub enum ProbeRequest {
     /// Only the reassignments in progress, from one broker that is not excluded.
     Reassignments {
         excluded: BTreeSet<BrokerId>,
-        /// Each turn goes to the next broker.
+        /// Selects the broker to ask. Each higher number selects the next broker.
         turn: usize,
     },
     /// `ListOffsets`, sent to all brokers that are not excluded.
@@ -196,24 +199,26 @@ pub enum ProbeRequest {
         excluded: BTreeSet<BrokerId>,
         partitions: BTreeSet<PartitionId>,
     },
-    /// The log end offsets of a few partitions on each of these brokers, with the high watermarks
-    /// of those that it leads.
+    /// Reads the log end offsets of a few partitions on each of these brokers. For the partitions
+    /// that a broker leads, it also reads the high watermarks.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
     /// The log end offsets of a follower whose leader is failing, or of that leader itself. The
     /// response of a leader is also a [`Fact::Sample`].
     FreshLogEndOffsets {
-        /// The responses repeat this number.
+        /// Identifies this reading. The responses repeat the number.
         read: u64,
         follower: BrokerId,
         /// The partitions of each request. One is sent after the other.
         requests: Vec<Vec<PartitionId>>,
     },
-    /// Where earlier epochs end in a leader's logs. Without a response, there is no observation.
+    /// Asks a leader where earlier leader epochs end in its logs. If the leader does not respond,
+    /// nothing is reported.
     LeaderEpochEnds {
         leader: BrokerId,
         queries: BTreeMap<PartitionId, EpochQuery>,
     },
-    /// Whether this broker reaches the active controller. If it does not, there is no observation.
+    /// Checks whether this broker can forward a request to the active controller. If it cannot,
+    /// nothing is reported.
     Forwarding(BrokerId),
     Ping(BrokerId),
 }
@@ -292,7 +297,8 @@ pub struct MetadataReading {
     /// The brokers that have responded. For each partition, the higher leader epoch counts.
     pub sources: BTreeSet<BrokerId>,
     pub sent_at: Timestamp,
-    /// All other partitions are from earlier readings.
+    /// The partitions that this reading has covered. The data of all other partitions in `metadata`
+    /// comes from earlier readings.
     pub scope: ReadScope,
 }
 
@@ -326,12 +332,14 @@ impl ReadScope {
         }
     }
 
-    /// Returns whether a failover from this reading is only the first of two plans.
+    /// Returns whether this reading covers only the busy topics of a failed broker. The failover
+    /// then takes two plans, and the second one covers the other topics.
     pub fn has_only_busy_topics(&self) -> bool {
         matches!(self, Self::BusyTopics(_))
     }
 
-    /// Returns whether a failover leaves this partition to its second plan.
+    /// Returns whether this reading covers only the busy topics of a failed broker, and the
+    /// partition is not in one of them. A second failover plan then handles the partition.
     pub fn postpones(&self, id: &PartitionId) -> bool {
         matches!(self, Self::BusyTopics(topics) if !topics.contains(&id.topic))
     }
@@ -342,8 +350,8 @@ impl ReadScope {
 pub struct QuorumReading {
     pub sent_at: Timestamp,
     pub controller: ControllerId,
-    /// After a change of the epoch, the metadata lag is unknown until two more records have been
-    /// written.
+    /// The epoch of the active controller. After it changes, the brokers' metadata lag is unknown
+    /// until two more metadata records have been written.
     pub controller_epoch: ControllerEpoch,
     pub high_watermark: Offset,
     pub controller_log_end_offset: Offset,
@@ -360,11 +368,12 @@ pub struct OffsetsReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
     pub log_end_offsets: BTreeMap<PartitionId, LogEndOffset>,
-    /// Of partitions that the broker leads. All in-sync replicas have the records before this
-    /// offset. Empty if only log end offsets were read.
+    /// The high watermarks of the partitions that the broker leads. Empty if only log end offsets
+    /// were read.
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
-    /// Partitions whose leader does not tell its high watermark, because that has not reached the
-    /// start of its epoch (KIP-207). No write with `acks=all` has succeeded in that epoch.
+    /// The partitions whose leader refuses to tell its high watermark, because the high watermark
+    /// has not reached the start of the leader's epoch (KIP-207). No write with `acks=all` has
+    /// succeeded in that epoch.
     pub withheld: BTreeSet<PartitionId>,
 }
 
@@ -382,12 +391,12 @@ pub struct FreshLogEndOffsetsReading {
 pub struct SurvivingReplicasReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
-    /// With the leader epoch for which each response holds. A partition is missing if the broker
-    /// has told its log end offset, but not its epochs.
+    /// The broker's response about each replica, with the leader epoch for which it holds. A
+    /// partition is missing if the broker has told its log end offset, but not its epochs.
     pub replicas: Arc<BTreeMap<PartitionId, (LeaderEpoch, ReplicaResponse)>>,
 }
 
-/// What a broker has told about one of these replicas.
+/// What a broker has told about its replica of a partition without a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaResponse {
     Described(SurvivingReplica),
@@ -401,8 +410,8 @@ pub enum ReplicaResponse {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct LogEndOffset {
     pub offset: Offset,
-    /// The leader epoch that the broker has applied. Compare offsets only if these epochs are equal
-    /// and current.
+    /// The leader epoch that the broker has applied. Compare the offsets of two replicas only if
+    /// both have the partition's current epoch.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -456,11 +465,11 @@ pub type TopicSettings = Arc<BTreeMap<TopicId, BTreeMap<String, String>>>;
 /// The values of a broker's settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BrokerSettings {
-    /// With defaults.
+    /// The values that apply to the broker, including defaults.
     pub effective: BTreeMap<String, String>,
-    /// What somebody has set for this broker while it was running.
+    /// The dynamic settings that somebody has set for this broker alone.
     pub own: BTreeMap<String, String>,
-    /// What somebody has set for all brokers while they were running.
+    /// The dynamic settings that somebody has set as the default for all brokers.
     pub shared: BTreeMap<String, String>,
 }
 
@@ -491,7 +500,8 @@ pub struct Report {
 pub struct BrokerObservation {
     pub listener: Listener,
     pub reachability: Reachability,
-    /// For an unreachable broker: the time since it first became unreachable.
+    /// For how long `reachability` has been unchanged. For an unreachable broker, the time counts
+    /// from when it first became unreachable.
     #[serde(with = "Millis", rename = "unchanged_for_ms")]
     pub unchanged_for: Duration,
     /// How long ago the last request that got a response was sent.
@@ -500,8 +510,8 @@ pub struct BrokerObservation {
     /// Time since the last response arrived.
     #[serde(with = "OptionalMillis", rename = "silent_for_ms")]
     pub silent_for: Option<Duration>,
-    /// Silence after which this node reports the broker as unreachable, before it is adjusted for
-    /// the node's local health.
+    /// How long the broker may be silent before this node reports it as unreachable. The value is
+    /// not yet adjusted for the node's health score.
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
     pub metadata_lag: MetadataLag,
@@ -512,7 +522,8 @@ pub struct BrokerObservation {
     /// How often the broker has recently paused for seconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub long_pauses: u32,
-    /// How long responses usually take at the moment, if clients notice it.
+    /// How long the broker's responses usually take at the moment. `None` unless they are so slow
+    /// that clients notice it.
     #[serde(
         with = "OptionalMillis",
         rename = "slow_responses_ms",
@@ -520,14 +531,15 @@ pub struct BrokerObservation {
         skip_serializing_if = "Option::is_none"
     )]
     pub slow_responses: Option<Duration>,
-    /// Whether responses and their throttle times usually take longer than [`ROUND_TRIP_MAX`].
+    /// Whether the broker's responses, including the throttle times of quotas, usually take longer
+    /// than [`ROUND_TRIP_MAX`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_too_slow_for_plans: bool,
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
-    /// Whether it was still active seconds after it became unreachable. A controlled shutdown
-    /// fences a broker before it stops.
+    /// Whether Kafka's metadata still showed the broker as active seconds after it became
+    /// unreachable. That rules out a controlled shutdown, which fences a broker before it stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failed_while_active: bool,
     /// Whether the broker has closed or refused a connection since its last response. A process
@@ -554,12 +566,13 @@ pub struct BrokerObservation {
 #[serde(rename_all = "snake_case")]
 pub enum Reachability {
     Reachable,
-    /// No response for 1.5 times the usual gap. The node is probing again.
+    /// The broker has not responded for 1.5 times the usual time between its responses. The node is
+    /// probing it again.
     Late,
     /// Two new connections were refused.
     Refused,
-    /// The open connection is lost, and new ones end with [`ProbeError::ClosedEarly`]. Unlike a
-    /// refusal, this never leads to a failover without a second sign.
+    /// The open connection is lost, and new ones end with [`ProbeError::ClosedEarly`]. Unlike
+    /// `Refused`, this state leads to a failover only together with a second sign of a failure.
     Closed,
     /// No response within the timeout.
     TimedOut,
@@ -589,10 +602,11 @@ impl Reachability {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MetadataLag {
     pub state: MetadataLagState,
-    /// Metadata records since the broker became unreachable, or all records while it is reachable.
-    /// 0 means that no record has been written yet.
+    /// How many metadata records were written since the broker became unreachable. While it is
+    /// reachable, all records are counted. 0 means that no record has been written yet.
     pub records_since_unreachable: u32,
-    /// Whether the broker lagged behind any of these records.
+    /// Whether the broker has lagged behind any of the metadata records that
+    /// `records_since_unreachable` counts.
     pub lagged_since_unreachable: bool,
     /// Consecutive metadata records that the broker has fetched in time.
     pub caught_up_records: u32,
@@ -619,7 +633,7 @@ pub enum MetadataLagState {
     CaughtUp,
     /// The broker lacks this many records that another broker had earlier.
     Lagging(u64),
-    /// The broker is not in the response. This counts as lagging.
+    /// The `DescribeQuorum` response does not list the broker. This counts as lagging.
     Missing,
 }
 
@@ -630,7 +644,8 @@ impl MetadataLagState {
     }
 }
 
-/// Whether clients can write to the broker's partitions. Its followers' log end offsets show it.
+/// Whether clients still write to the partitions of an unreachable broker. Tanist sees that in the
+/// log end offsets of the followers.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -639,7 +654,8 @@ pub enum ClientTraffic {
     /// There are fewer than two readings since the broker became unreachable.
     #[default]
     Unknown,
-    /// The last two readings are equal. The partitions may be idle, or between two batches.
+    /// The log end offsets have not grown between the last two readings. The partitions may be
+    /// idle, or between two batches.
     None,
     /// The partitions were busy, and have not grown for seconds. Nodes look for this only while the
     /// broker is [`Reachability::Closed`].

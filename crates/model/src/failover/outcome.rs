@@ -23,19 +23,22 @@ pub struct Outcome {
     /// The requests of the plan that can still change Kafka.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_requests: Vec<OpenRequest>,
-    /// What its elections have deleted at least. `None` if the readings show nothing.
+    /// A lower bound for the records that the plan's elections have deleted. `None` if the readings
+    /// show no such records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted: Option<RecordsAtRisk>,
-    /// The part of `deleted` in the partitions that each broker of [`Plan::also_failed`] led.
+    /// The part of `deleted` that belongs to each broker of [`Plan::also_failed`], because that
+    /// broker led the partitions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_of_also_failed: BTreeMap<BrokerId, RecordsAtRisk>,
-    /// How much its elections have used of
-    /// [`EXCESS_RECORDS_MAX`](crate::failover::missing_records::EXCESS_RECORDS_MAX).
+    /// How many records the plan's new leaders lacked beyond the limits of their partitions. These
+    /// count towards [`EXCESS_RECORDS_MAX`](crate::failover::missing_records::EXCESS_RECORDS_MAX).
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub excess_records: u64,
 }
 
-/// What the plan of another incident has done for the broker of this one.
+/// Records that a broker was replaced by the plan of another incident, because both brokers had
+/// failed together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JointFailover {
     /// The incident that has the plan, its evidence and its outcome.
@@ -52,7 +55,8 @@ impl Outcome {
             .unwrap_or(0)
     }
 
-    /// Returns the part of [`Self::deleted`] that counts for the incident which has the plan.
+    /// Returns the part of [`Self::deleted`] that belongs to the plan's own incident. It leaves out
+    /// the partitions of the other brokers that the same plan has replaced.
     pub fn deleted_in_own_incident(&self) -> Option<RecordsAtRisk> {
         let all = self.deleted.as_ref()?;
         let others = self.deleted_of_also_failed.values();
@@ -160,7 +164,8 @@ impl Outcome {
         planned.filter(|recovery| self.has_worked() && !self.has_refused(recovery.partition))
     }
 
-    /// Returns `true` if the plan was about partitions, and has changed none of them.
+    /// Returns `true` if each step of the plan had partitions to change, and all of these
+    /// partitions were left out or refused.
     pub fn was_all_left_out(&self) -> bool {
         self.steps.iter().all(|step| match &step.status {
             StepStatus::Done { applied, refused } => applied.is_empty() && !refused.is_empty(),
@@ -295,7 +300,8 @@ pub enum StepRefusal {
 pub enum NotSentReason {
     Unreachable,
     Expired,
-    /// The intent expired, and so did its extension. Their commits had taken much of their time.
+    /// The plan's time limit (its intent) has expired, and so has the extension of that limit. Slow
+    /// Raft commits had used up much of the time.
     SlowCommit,
     TermChanged,
     PreconditionFailed,
@@ -322,7 +328,8 @@ pub struct TimelineEntry {
 #[serde(rename_all = "snake_case")]
 pub enum FailoverStage {
     Suspected,
-    /// A majority sees it as unreachable. Tanist makes the plan at the same moment.
+    /// A majority of the nodes sees the broker as unreachable. Tanist makes the plan at the same
+    /// moment.
     Confirmed,
     Committed,
     Sent(u16),

@@ -10,7 +10,8 @@ use super::finding_kind::FindingKind;
 use crate::basics::time::Millis;
 use crate::kafka::timeouts::{CLIENT_TIMEOUT, DEFAULT_SESSION_TIMEOUT};
 
-/// A failure of one broker. On the command line, it has the name of its fault in scenarios.
+/// A way in which one broker can fail. On the command line, each variant has the name that the same
+/// fault has in scenarios.
 #[derive(
     Debug,
     Clone,
@@ -51,7 +52,7 @@ pub enum Outage {
 }
 
 impl Outage {
-    /// Returns `None` if it lasts until somebody repairs the broker.
+    /// Returns how long clients wait, or `None` if they wait until somebody repairs the broker.
     pub fn time(self) -> Option<Duration> {
         match self {
             Self::About(time) | Self::Measured(time) => Some(time),
@@ -146,20 +147,21 @@ impl BrokerFailure {
 /// How long clients wait after the process of a broker has died.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CrashOutage {
-    /// Of this broker, as leader or follower.
+    /// How many partitions the dead broker has, as leader or follower.
     partitions: u64,
     pub acks_all_ms: u64,
-    /// Reads, and writes with acks=1.
+    /// How long reads and writes with acks=1 wait.
     pub others_ms: u64,
     kafka_alone_ms: u64,
 }
 
 impl CrashOutage {
-    /// Medians of trials on two cores, in the order of the fields. The runs of the first two are in
+    /// The measured outages: medians of trials on two cores. The arguments are in the order of the
+    /// fields. The trials for the first two rows are in
     /// `tests/fixtures/kafka_behaviour/failovers.ndjson`.
     ///
-    /// With 2,000 partitions, only writes with acks=all were measured. Other requests never wait
-    /// longer.
+    /// With 2,000 partitions, only writes with acks=all were measured. That time is also used for
+    /// other requests, which never wait longer.
     const MEASURED: [Self; 3] = [
         Self::new(6, 230, 180, 8_930),
         Self::new(500, 610, 370, 9_950),
@@ -175,7 +177,9 @@ impl CrashOutage {
         }
     }
 
-    /// With a shorter session timeout, Kafka notices dead brokers sooner.
+    /// Returns how long clients wait if Kafka is left alone, with this `broker.session.timeout.ms`.
+    /// The measured time is for the default. With a shorter timeout, Kafka notices a dead broker
+    /// that much sooner.
     pub fn kafka_alone(self, session_timeout: Duration) -> Duration {
         (Duration::from_millis(self.kafka_alone_ms) + session_timeout)
             .saturating_sub(DEFAULT_SESSION_TIMEOUT)

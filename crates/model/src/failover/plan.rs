@@ -41,7 +41,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// The original assignment of each partition, from before Tanist first changed it.
     pub undo: Vec<OriginalAssignment>,
-    /// What the new leaders lacked when the plan was made, by topic.
+    /// The records that the new leaders lacked when the plan was made, by topic.
     pub records_at_risk: Vec<RecordsAtRisk>,
     /// The partitions that get no fast failover, by reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -66,8 +66,9 @@ impl Plan {
         )
     }
 
-    /// Returns the plan's purpose for each of its brokers. Returns nothing if a person has asked
-    /// for the plan, or if it never waits for one.
+    /// Returns the plan's purpose for each of its brokers. A person's rejection of the plan applies
+    /// to these purposes. Returns nothing if a person has asked for the plan, or if the plan never
+    /// waits for an approval.
     pub fn purposes(&self) -> impl Iterator<Item = (BrokerId, Purpose)> {
         let against_failure = match self.isolated_broker() {
             Some(_) => Purpose::Isolation,
@@ -110,8 +111,8 @@ impl Plan {
     }
 }
 
-/// Records that the new leaders of some partitions do not have. Only those with acks=1 were
-/// acknowledged.
+/// Records that the old leader has and the new leaders lack, so that an election deletes them. Only
+/// producers with acks=1 have got an acknowledgement for such records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordsAtRisk {
     pub partitions: PartitionSet,
@@ -119,7 +120,8 @@ pub struct RecordsAtRisk {
     pub records: Option<u64>,
 }
 
-/// What Tanist proposes for a broker by itself. People reject that, whatever the partitions are.
+/// The kinds of plans that Tanist proposes for a broker by itself. If a person rejects a plan, the
+/// rejection applies to all plans of that kind for the broker, whatever partitions they contain.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -148,7 +150,7 @@ pub enum Origin {
         incident: IncidentId,
         by: Person,
     },
-    /// Cancels the removal of replicas that a request of a fast failover has started.
+    /// Cancels a removal of replicas that the request of a fast failover has started by accident.
     UnwantedRemoval {
         incident: IncidentId,
     },
@@ -165,7 +167,8 @@ pub enum Origin {
         /// See [`Change::accepted_obstacles`](crate::audit::change::Change::accepted_obstacles).
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         despite: BTreeSet<ElectionObstacle>,
-        /// The sum of `Outcome::excess_records` over the earlier plans of the change.
+        /// How many records the new leaders of the change's earlier plans lacked beyond the limits
+        /// of their partitions: the sum of `Outcome::excess_records`.
         #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
         excess_records: u64,
     },
@@ -205,7 +208,8 @@ impl Step {
             }
         }
 
-        // Kafka also elects if the leader loses its replica and nothing has to be replicated.
+        // A reassignment also causes an election at once if it removes the leader's replica and
+        // adds no replica that would first have to catch up.
         if let Action::Change(ChangeStep::Reassign { partitions }) = &self.action {
             for change in partitions.iter().filter(|change| !change.adds_replicas()) {
                 if let Some(known) = metadata.partitions.get(&change.partition)
@@ -250,9 +254,9 @@ pub enum StepCondition {
     AfterHeadStart,
 }
 
-/// How long the busiest partitions of a large failover are ahead of the others. Brokers apply a
-/// whole batch of changes before its first partition works, and need about half of this time for a
-/// hundred partitions.
+/// In a large failover, the busiest partitions move first, and the others this much later. Brokers
+/// apply a whole batch of changes before its first partition works, and need about half of this
+/// time for a hundred partitions.
 pub const HEAD_START: Duration = Duration::from_secs(1);
 
 /// What one step of a plan does to the cluster.
@@ -294,11 +298,12 @@ pub struct Move {
 }
 
 impl Move {
-    /// Returns `true` unless `current` is older than the plan.
+    /// Returns whether the partition's metadata in `current` is at least as new as the metadata
+    /// from which this move was planned.
     ///
     /// A broker that was stopped or cut off from the controllers can return old metadata for
-    /// minutes. During a failback, the old leader is the wanted one, so old metadata would look
-    /// like success.
+    /// minutes. A failback wants the old leader back, so old metadata would look as if it had
+    /// succeeded.
     pub fn is_not_newer_than(&self, current: &Partition) -> bool {
         self.leader_epoch <= current.leader_epoch
     }
@@ -330,8 +335,8 @@ pub enum Precondition {
     /// The partitions still have the same replicas, and the new leader is in the ISR (or in the
     /// ELR, if the ISR is empty).
     ///
-    /// Partitions for which this is no longer true are left out and reported. If none are left, the
-    /// step is `Stale`.
+    /// A partition that no longer meets this condition is left out of the step, and reported. If no
+    /// partition remains, the step is `Stale`.
     MovesStillValid,
     /// A majority still reports the broker as unreachable.
     StillUnreachable(BrokerId),
@@ -360,7 +365,8 @@ pub enum ExpectedState {
     ReplicaOrderAndLeader,
     /// The broker leads nothing and shares no ISR with other brokers.
     BrokerOutOfIsrs,
-    /// Kafka's response is enough.
+    /// The step counts as done when it gets a successful response. Tanist does not check the
+    /// metadata.
     Accepted,
 }
 
@@ -411,7 +417,8 @@ impl Action {
 }
 
 impl Origin {
-    /// Returns whether no client waits for such a plan. It gives way to a failover.
+    /// Returns whether a plan of this origin can wait, because no client is blocked until it runs.
+    /// Such a plan gives way to a failover.
     pub fn can_wait(&self) -> bool {
         match self {
             Self::Failback { .. } | Self::Undo { .. } | Self::Change { .. } => true,
@@ -419,7 +426,8 @@ impl Origin {
         }
     }
 
-    /// Returns the person who has asked for this very plan. Tanist plans the steps of a change.
+    /// Returns the person who has asked for this plan. Returns `None` for a step of a change,
+    /// because a person requests only the change, and Tanist plans its steps.
     pub fn requester(&self) -> Option<&Person> {
         match self {
             Self::Undo { by, .. } | Self::Isolation { by, .. } => Some(by),

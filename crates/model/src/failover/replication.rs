@@ -1,8 +1,8 @@
 //! Which members of an ISR would not fetch from a new leader.
 //!
-//! A new leader waits for each member for the whole `replica.lag.time.max.ms`, and so do writes
-//! with `acks=all`. If too few members remain after that, these writes fail until somebody removes
-//! the cause.
+//! If a member of the ISR does not fetch, a new leader keeps it in the ISR for the whole
+//! `replica.lag.time.max.ms`. Writes with `acks=all` wait during that time. If too few members
+//! remain afterwards, these writes fail until somebody removes the cause.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,24 +14,29 @@ use super::finding_kind::FindingKind;
 use crate::basics::ids::{BrokerId, PartitionId};
 use crate::kafka::metadata::{Partition, PartitionSet};
 
-/// Why an election should wait for a broker: it would not fetch a partition in a new leader epoch,
-/// or has not replicated enough.
+/// Why an election should wait because of one broker. Either the broker would not fetch the
+/// partition in a new leader epoch, or the election could delete too many records.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum ElectionObstacle {
-    /// Its replication throttle as a follower is below its traffic.
+    /// The broker's follower replication throttle is lower than the traffic that it has to
+    /// replicate.
     Throttle,
-    /// It responds, but has a failure that stops its fetches.
+    /// The broker responds, but has a failure that stops its fetches.
     Finding(FindingKind),
-    /// Writes to the partition wait for it already, and a new leader is no cure.
+    /// Writes to the partition wait for this follower already, and a new leader would not make it
+    /// fetch.
     Stalled,
-    /// It leads the partition now, and has dropped out of the ISRs of other leaders.
+    /// The broker leads the partition now, and has dropped out of the ISRs of other leaders. So it
+    /// would probably not fetch from a new leader either.
     LeftIsrs,
-    /// It would lead, and lacks more records than [the limit](super::missing_records).
+    /// The broker would become the leader, and lacks more records than [the
+    /// limit](super::missing_records).
     MissingRecords,
-    /// It leads the partition now and may take records, but Tanist cannot read how many.
+    /// The broker leads the partition now and may still accept records. Tanist cannot read its log
+    /// end offset, so it does not know how many records an election would delete.
     UnreadLeader,
     /// It leads the partition now, and is not known to have the newest metadata. Until it learns of
     /// an election, it acknowledges `acks=1` records that it then deletes.
@@ -43,7 +48,7 @@ pub enum ElectionObstacle {
 pub struct BlockingFollowers {
     pub cause: ElectionObstacle,
     pub brokers: BTreeSet<BrokerId>,
-    /// For [`ElectionObstacle::MissingRecords`]: how many records they lack together.
+    /// For [`ElectionObstacle::MissingRecords`]: how many records these brokers lack in total.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
 }
@@ -59,42 +64,48 @@ impl BlockingFollowers {
         )
     }
 
-    /// Returns all but the number of records, which changes with each reading.
+    /// Returns the cause and the brokers, for comparisons. It leaves out the number of records,
+    /// which changes with each reading.
     pub fn without_number(&self) -> (ElectionObstacle, &BTreeSet<BrokerId>) {
         (self.cause, &self.brokers)
     }
 }
 
-/// What can end the wait of a stuck partition for a follower that does not fetch.
+/// How Tanist can unblock a stuck partition, whose writes with `acks=all` wait for a follower that
+/// does not fetch.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
-// The frozen schemas in `proto` have this name.
+// The frozen schemas in `proto` call this type `Cure`, so serde must keep that name.
 #[serde(rename = "Cure", rename_all = "snake_case")]
 pub enum StuckRemedy {
-    /// Enough other followers fetch.
+    /// Take this follower out of the ISR. The followers that still fetch are enough for
+    /// `min.insync.replicas`, so writes continue without it.
     RemoveFromIsr(BrokerId),
-    /// The follower is needed, or none fetches. It has all acknowledged records, and as the leader
-    /// it no longer has to fetch.
+    /// Make this follower the leader. It has all acknowledged records, and a leader does not have
+    /// to fetch. Tanist uses this if the follower cannot leave the ISR, because the partition needs
+    /// it or because no other follower fetches.
     Elect(BrokerId),
 }
 
-/// A broker's throttle as a follower, if it is below what producers write, or if that is not
-/// measured yet and may reach it.
+/// A broker's follower replication throttle that is too low for the traffic that producers write. A
+/// throttle also counts as too low if that traffic is not measured yet and may reach it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExhaustedThrottle {
     /// The partitions in which the broker's replica is throttled.
     pub partitions: Arc<PartitionSet>,
-    /// If `false`, it is used up only when the broker also replicates the partitions that it leads.
+    /// Whether the broker's present traffic as a follower uses up the throttle. If `false`, the
+    /// throttle is used up only once the broker loses its leadership and has to replicate those
+    /// partitions too.
     pub is_used_up_now: bool,
-    /// Whether it counts as used up only because some traffic is not measured yet.
+    /// Whether the throttle counts as used up only because some traffic is not measured yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unmeasured: bool,
 }
 
 impl ExhaustedThrottle {
-    /// Returns whether this throttle of `broker` would keep it from fetching a partition from a new
-    /// leader. The guard and all answers about elections ask this question.
+    /// Returns whether this throttle of `broker` would keep the broker from fetching the partition
+    /// from a new leader. The guard and all answers about elections use this function.
     pub fn holds_back(&self, broker: BrokerId, id: &PartitionId, partition: &Partition) -> bool {
         (self.is_used_up_now || partition.leader == Some(broker)) && self.partitions.contains(id)
     }
@@ -107,7 +118,7 @@ impl ExhaustedThrottle {
 pub struct TightThrottle {
     /// The brokers whose throttle as a follower is below their traffic.
     pub brokers: BTreeSet<BrokerId>,
-    /// The brokers for which that is not known, because their traffic is not measured yet.
+    /// The brokers whose throttle may be below their traffic, which is not measured yet.
     pub unmeasured: BTreeSet<BrokerId>,
     /// The topics whose throttle has to be lifted.
     pub topics: BTreeSet<String>,

@@ -23,8 +23,8 @@ pub use rules::{CheckedPlan, HouseRule, RuleCheck, RuleId};
 pub struct Review {
     /// What the model was asked.
     pub brief: ReviewBrief,
-    /// SHA-256 of the whole prompt. It proves that a prompt written again from `brief` is the one
-    /// that was sent.
+    /// The SHA-256 of the whole prompt. If the prompt is generated again from `brief`, this hash
+    /// proves that it equals the one that was sent.
     pub prompt: Digest,
     /// The model's name in the settings; `None` if no request was sent.
     pub model: Option<String>,
@@ -69,7 +69,7 @@ pub struct ModelReply {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Doubts {
-    /// A plan that can wait is left to a person.
+    /// Tanist holds the plan back until a person decides, if it is a plan that can wait.
     #[default]
     Hold,
     /// The doubt is only recorded.
@@ -121,13 +121,14 @@ impl Review {
         }
     }
 
-    /// Returns `None` if the plan was not held against house rules.
+    /// Returns the kind of plan that was checked against the house rules, or `None` if there was no
+    /// such check.
     pub fn checked_as(&self) -> Option<CheckedPlan> {
         self.brief.rule_check.as_ref().map(|check| check.subject)
     }
 
-    /// Returns the house rules that the plan breaks according to the model, and the person's reason
-    /// if the plan works against it.
+    /// Returns the house rules that the plan breaks according to the language model. If the plan
+    /// works against the reason that the person gave for the change, that reason is included too.
     pub fn broken(&self) -> impl Iterator<Item = (RuleId, &str)> {
         let breaks = if let ReviewAnswer::Valid(said) = &self.answer {
             said.breaks.as_ref()
@@ -262,13 +263,13 @@ impl From<NoReview> for ModelFailure {
 #[serde(rename_all = "snake_case")]
 #[must_use]
 pub enum ReviewOutcome {
-    /// The guard's ruling stands.
+    /// The review holds nothing back, so the guard's ruling alone decides whether the plan runs.
     Proceed(ProceedReason),
-    /// People decide.
+    /// The review holds the plan back until a person decides.
     Hold(HoldReason),
 }
 
-/// Why the guard's ruling stands.
+/// Why the review does not hold a plan back.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -288,7 +289,7 @@ pub enum ProceedReason {
     NoAnswer(NoReview),
 }
 
-/// Why people decide.
+/// Why the review holds a plan back until a person decides.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -298,7 +299,8 @@ pub enum HoldReason {
     Vetoed,
     /// The model asked for a person.
     Escalated,
-    /// The model says that the plan breaks a house rule, or works against the person's reason.
+    /// The model says that the plan breaks a house rule, or works against the reason that the
+    /// person gave for the change.
     BreaksRule,
     /// There are house rules, and the model gave no usable answer.
     RulesUnchecked(NoReview),

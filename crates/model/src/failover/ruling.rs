@@ -26,8 +26,8 @@ pub enum GuardRuling {
         /// How long the plan waits for approval.
         #[serde(with = "Millis", rename = "expires_in_ms")]
         expires_in: Duration,
-        /// The approval accepts that writes would wait for these brokers, or that the records which
-        /// they lack are deleted.
+        /// The brokers for which an election should wait. A person who approves the plan accepts
+        /// that writes wait for these brokers, or that the records which they lack are deleted.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         blocking_followers: Option<BlockingFollowers>,
     },
@@ -84,8 +84,8 @@ pub enum Objection {
     Paused,
     /// A person has rejected a plan with this purpose for the broker.
     Rejected(BrokerId, Purpose),
-    /// The plan gives leadership to a suspected broker, without a canary partition and without
-    /// need.
+    /// The plan gives leadership to a suspected broker, which may not be repaired. It is not a test
+    /// with a canary partition, and the election is not a last resort.
     Suspected(BrokerId),
     /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be
     /// at fault.
@@ -99,16 +99,16 @@ pub enum Objection {
     },
     /// No node has seen yet whether clients still write to the broker.
     ClientTrafficUnknown,
-    /// New connections to this running broker are accepted and closed, and no busy partition has
-    /// stopped growing. Clients that are connected may still be able to work.
+    /// The broker runs, but closes new connections right after it has accepted them. None of its
+    /// busy partitions has stopped growing, so clients that are already connected may still work.
     OnlyClosedConnections(BrokerId),
     /// The new leader is not in sync, is unreachable, or lags in the metadata log.
     TargetNotInSync {
         partition: PartitionId,
         target: BrokerId,
     },
-    /// A new leader would wait for members of its ISR, or lacks too many records. A person can
-    /// override this objection.
+    /// After the election, writes would wait for these members of the ISR, or the election would
+    /// delete too many records. A person can override this objection.
     WouldStallOrTruncate(BlockingFollowers),
     /// The new order would change the set of replicas, or elect another leader than the plan says.
     NotAPermutation {
@@ -120,8 +120,8 @@ pub enum Objection {
     /// A fast failover of these partitions is not allowed, or could cost them more than one
     /// replica.
     MayLoseReplicas(PartitionSet),
-    /// These brokers may still pass an earlier failover on to the controllers, which would undo or
-    /// disturb the plan.
+    /// The request of an earlier fast failover is still open, and the brokers in `held_by` may
+    /// forward it to Kafka's controllers. It would then undo or disturb this plan.
     OpenRequest {
         partitions: PartitionSet,
         held_by: BTreeSet<BrokerId>,
@@ -145,9 +145,11 @@ pub enum Objection {
     },
     /// This leader may still run, and may have too many records that its followers lack.
     MissingRecordsUnknown(BrokerId),
-    /// Writes would wait for these followers after an election, and the failure may end sooner.
+    /// These followers lag, so after an election, writes would wait until they have caught up. The
+    /// failure may end sooner than that.
     FollowersLag(BTreeSet<BrokerId>),
-    /// The process of the broker has ended. `isolate.command` could end the one that is starting.
+    /// The plan isolates a broker whose process has ended already. `isolate.command` could kill the
+    /// new process that is starting.
     ProcessEnded(BrokerId),
     PlanInFlight(IncidentId),
     ClusterStateChanged,

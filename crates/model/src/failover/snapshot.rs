@@ -38,28 +38,30 @@ pub struct Snapshot {
     pub metadata_age: Duration,
     /// The brokers that have sent the metadata.
     pub metadata_sources: BTreeSet<BrokerId>,
-    /// The partitions for which the age and the sources hold. No plan may name others.
+    /// The partitions that the newest reading of the metadata has covered. `metadata_age` and
+    /// `metadata_sources` apply only to them, so no plan may change other partitions.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub metadata_scope: ReadScope,
     /// The load of each broker in the whole cluster. `metadata` may contain only the partitions
     /// that the decision affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
-    /// From the regular readings, which are some seconds old. Idle replicas of large brokers can
-    /// be missing.
+    /// The log end offsets from the regular readings, which are some seconds old. Idle replicas on
+    /// brokers with many replicas can be missing.
     pub log_end_offsets: PerReplica<LogEndOffset>,
     /// The log end offsets of in-sync followers, read after the first sign that their leader has
     /// failed.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub fresh_log_end_offsets: PerReplica<LogEndOffset>,
-    /// What in-sync followers lack of their leaders' logs. Those that lack nothing have no entry.
+    /// The records that each in-sync follower lacks of its leader's log. Followers that lack
+    /// nothing have no entry.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub missing_records: PerReplica<MissingRecords>,
-    /// Partitions whose missing records are not known, because their leader does not respond, and
-    /// may have got many records since its last reading.
+    /// The partitions for which Tanist does not know how many records the followers lack. Their
+    /// leader does not respond, and may have got many records since its last reading.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
     pub missing_records_unknown: PartitionSet,
-    /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
-    /// missing.
+    /// How many records per second each replica got, between the last two readings that showed
+    /// growth. Idle replicas are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub records_in_per_sec: PerReplica<u64>,
     /// How fast each replica grew between the last two readings of its broker's log directories.
@@ -76,11 +78,13 @@ pub struct Snapshot {
     /// replica list may name them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cordoned: BTreeSet<BrokerId>,
-    /// Replicas whose log directory is certainly in Kafka's metadata, on brokers with several log
-    /// directories or an unknown number of them. On all other brokers, it always is.
+    /// The replicas whose log directory is certainly recorded in Kafka's metadata, by broker. Only
+    /// brokers with several log directories, or with an unknown number, have an entry. On all other
+    /// brokers, the directory of every replica is recorded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub known_directories: BTreeMap<BrokerId, Arc<PartitionSet>>,
-    /// The releases of brokers on which the project has not tested fast failovers.
+    /// The Kafka releases that brokers of this cluster run, and on which the project has not tested
+    /// fast failovers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub untested_releases: BTreeSet<KafkaRelease>,
     /// Brokers that Kafka has unfenced some seconds ago, and that have not responded since. They
@@ -100,11 +104,11 @@ pub struct Snapshot {
     /// In-sync followers that keep lacking more than a second of a partition's records.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub late_followers: BTreeSet<BrokerId>,
-    /// The partitions that have stood still for half of `replica.lag.time.max.ms`, by what would
-    /// end their wait.
+    /// The partitions whose writes have waited for followers for half of `replica.lag.time.max.ms`,
+    /// grouped by the action that would unblock them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stuck: Vec<(StuckRemedy, PartitionSet)>,
-    /// Brokers that fetch from no leader, with the signs of that in the whole cluster.
+    /// The brokers that fetch from no leader in the whole cluster, each with the evidence for that.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub not_fetching: BTreeMap<BrokerId, BTreeSet<ElectionObstacle>>,
     /// Constraints from Tanist's own replicated state.
@@ -131,14 +135,16 @@ impl Snapshot {
             return &[];
         };
 
-        // The state forgets old outages only with the next audit record.
+        // Skip the outages that are too old. The replicated state removes them only when it applies
+        // its next audit record.
         let began = &status.earlier_outages;
         let too_old =
             began.partition_point(|at| self.taken_at.since(*at) >= EARLIER_OUTAGES_KEPT_FOR);
         began.get(too_old..).unwrap_or_default()
     }
 
-    /// Returns what a follower lacks, or `None` if there is no recent reading of `leader`.
+    /// Returns the records that `follower` lacks in a partition. Returns `None` if there is no
+    /// recent reading of the log end offset of `leader`.
     pub fn missing_records_of(
         &self,
         id: &PartitionId,
@@ -158,14 +164,15 @@ impl Snapshot {
             .is_some_and(|partitions| partitions.contains(id))
     }
 
-    /// Returns whether a partition is stuck, and this can end its wait.
+    /// Returns whether the partition's writes are stuck, and `remedy` would unblock them.
     pub fn is_remedy(&self, remedy: StuckRemedy, id: &PartitionId) -> bool {
         self.stuck
             .iter()
             .any(|(known, partitions)| *known == remedy && partitions.contains(id))
     }
 
-    /// Returns whether a partition is stuck, and an election can end its wait.
+    /// Returns whether the partition's writes are stuck, and electing a follower would unblock
+    /// them.
     pub fn needs_election(&self, id: &PartitionId) -> bool {
         self.stuck.iter().any(|(remedy, partitions)| {
             matches!(remedy, StuckRemedy::Elect(_)) && partitions.contains(id)
@@ -177,8 +184,8 @@ impl Snapshot {
         self.constraints.brokers.get(&broker)?.outage.as_ref()
     }
 
-    /// Returns whether Kafka has left a fast failover without a response: one for this broker, or
-    /// one for another broker that is still open.
+    /// Returns whether Kafka has not responded to a fast failover of this broker. An unanswered
+    /// fast failover of another broker counts too, as long as its request is still open.
     pub fn has_failover_without_response(&self, broker: BrokerId) -> bool {
         self.constraints.brokers.iter().any(|(id, status)| {
             let outage = status.outage.as_ref();
@@ -211,8 +218,8 @@ impl Snapshot {
     }
 
     /// Returns `true` if Kafka's metadata certainly names the log directories of all replicas, or
-    /// of all but one. Otherwise, a request that names the partition several times can halt Kafka's
-    /// controllers.
+    /// of all but one. If it does not, the request of a fast failover, which names the partition
+    /// several times, can halt Kafka's controllers.
     pub fn knows_directories(&self, id: &PartitionId, partition: &Partition) -> bool {
         let is_unknown = |broker: &&BrokerId| {
             self.known_directories
@@ -265,7 +272,8 @@ pub struct IsolationLimits {
     /// The setting `isolate.after`.
     #[serde(with = "Millis", rename = "after_ms")]
     pub after: Duration,
-    /// The brokers without whose process Kafka's controllers are known to keep their majority.
+    /// The brokers that can be killed safely: Kafka's controllers are known to keep their majority
+    /// without any one of them.
     pub dispensable: BTreeSet<BrokerId>,
 }
 

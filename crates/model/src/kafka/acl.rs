@@ -30,19 +30,21 @@ impl AclResource {
         }
     }
 
-    /// Returns the resources to which anybody can add ACLs without locking out others. `with_acls`
-    /// already have some.
+    /// Returns the resources to which ACLs can be added without locking out other users.
+    /// `with_acls` are the resources that have ACLs already.
     ///
     /// With `allow.everyone.if.no.acl.found=true`, everybody may do everything with a resource
-    /// until it has an ACL. Kafka does not tell the value of this setting. But if a user lacks any
-    /// permission, the resource has ACLs or the setting is off. `restricted` are the types for
-    /// which Tanist's user lacks a permission, whatever the name of the resource is.
+    /// until it gets its first ACL. Kafka does not tell the value of this setting. But if a user
+    /// lacks any permission, the resource has ACLs or the setting is off, so a new ACL locks nobody
+    /// out. `restricted` are the resource types for which Tanist's user lacks a permission,
+    /// whatever the name of the resource is.
     pub fn safe_to_extend(
         restricted: &[ResourceType],
         mut with_acls: BTreeSet<Self>,
     ) -> BTreeSet<Self> {
         with_acls.extend(restricted.iter().copied().map(Self::all));
-        // One ACL for all topics or all groups is enough.
+        // If an ACL for all topics or all groups is safe, leave out the single resources of that
+        // type, because that one ACL covers them.
         let is_needed =
             |one: &&Self| **one == Self::all(one.kind) || !with_acls.contains(&Self::all(one.kind));
         with_acls.iter().filter(is_needed).cloned().collect()

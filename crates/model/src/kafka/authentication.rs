@@ -105,8 +105,9 @@ pub struct CertificateExpiry {
     pub lifetime: Duration,
 }
 
-/// Why a node cannot authenticate to Kafka or to the other nodes, or change Kafka, or will soon be
-/// unable to. Each text also says what to do.
+/// The problems of a node with authentication and permissions: why it cannot authenticate to Kafka
+/// or to the other nodes, why it cannot change Kafka, and which certificates expire soon. Each text
+/// also says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AuthenticationProblems {
     pub failures: Vec<String>,

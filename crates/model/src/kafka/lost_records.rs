@@ -8,8 +8,8 @@ use crate::basics::time::Timestamp;
 /// Acknowledged records that the present leader of a partition does not have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LostRecords {
-    /// At least so many: records that came after the last reading of the old leader are not
-    /// counted.
+    /// A lower bound for the number of lost records. Records that the old leader got after its last
+    /// reading are not counted.
     pub records: u64,
     pub old_leader: BrokerId,
     pub new_leader: BrokerId,
@@ -28,14 +28,16 @@ pub fn brokers_with_lost_records(lost: &BTreeMap<PartitionId, LostRecords>) -> B
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochQuery {
     pub earlier: LeaderEpoch,
-    /// The broker responds only if it leads in this epoch, or with `None` in any.
+    /// The broker responds only if it leads the partition in this epoch. With `None`, it responds
+    /// if it leads in any epoch.
     pub current: Option<LeaderEpoch>,
 }
 
 /// A leader's response to an [`EpochQuery`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderEpochEnd {
-    /// The newest epoch in the log up to the requested one, or the requested one if there is none.
+    /// The newest epoch in the log that is not later than the requested one. If the log has no such
+    /// epoch, this is the requested epoch.
     pub epoch: LeaderEpoch,
     /// Where the next epoch of the log begins.
     pub end: Offset,
@@ -45,6 +47,6 @@ pub struct LeaderEpochEnd {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochEndsReading {
     pub queries: BTreeMap<PartitionId, EpochQuery>,
-    /// Partitions with an error are missing.
+    /// The leader's response for each partition. Partitions with an error are missing.
     pub ends: BTreeMap<PartitionId, LeaderEpochEnd>,
 }

@@ -15,11 +15,11 @@ use crate::basics::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, To
 use crate::basics::json::schema_as;
 use crate::basics::similar::similar;
 
-/// How many names the answer to a wrong name offers.
+/// How many similar names Tanist suggests when somebody types a name that does not exist.
 const SIMILAR_MAX: usize = 3;
 
-/// The topics in which Kafka stores the commits of groups, and the state of transactions. It
-/// creates each at its first use.
+/// The internal topic in which Kafka stores the committed offsets of consumer groups. Kafka creates
+/// it at its first use.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The internal topic in which Kafka's transaction coordinators keep their state (KIP-98).
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -123,8 +123,9 @@ impl Partition {
         self.min_isr(topic).unwrap_or(1) < self.replicas.len()
     }
 
-    /// Returns whether the ISR has `min.insync.replicas` members, and a follower if the partition has
-    /// one. If the minimum is unknown, all replicas must be in sync.
+    /// Returns whether the ISR has at least `min.insync.replicas` members. If the partition has
+    /// several replicas, the ISR must also contain a follower. If `min.insync.replicas` is unknown,
+    /// all replicas must be in sync.
     pub fn has_enough_in_sync(&self, topic: Option<&Topic>) -> bool {
         let all = self.replicas.len();
         let needed = self.min_isr(topic).unwrap_or(all).max(2).min(all);
@@ -169,8 +170,8 @@ impl OngoingReassignment {
     /// Returns whether the partition loses replicas and gets none. A failover can start this by
     /// mistake.
     ///
-    /// If somebody else's reassignment began just before the failover, Kafka adds and removes the
-    /// same replicas.
+    /// A replica that is being both added and removed does not count as added. Kafka shows that if
+    /// somebody else's reassignment began just before the failover.
     pub fn only_removes(&self) -> bool {
         !self.removing.is_empty()
             && self
@@ -335,7 +336,7 @@ impl FromIterator<PartitionId> for PartitionSet {
     }
 }
 
-/// Compares topic by topic. For a topic, the number of ranges counts first.
+/// Orders sets topic by topic. Within a topic, the set with fewer ranges comes first.
 impl Ord for PartitionSet {
     fn cmp(&self, other: &Self) -> Ordering {
         self.topics()

@@ -2,8 +2,8 @@
 //!
 //! For each topic, the JSON contains runs of consecutive partitions: the first partition number and
 //! then the values. For example, `{"TOPIC":[[0,[5,5,7]],[9,[5]]]}` has values for the partitions 0,
-//! 1, 2 and 9. Audit records of decisions contain several values for each partition of a broker,
-//! and Tanist can act only after the nodes have stored such a record.
+//! 1, 2 and 9. The size matters: the audit record of a decision contains several values for each
+//! partition of a broker, and Tanist can act only after the nodes have stored that record.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

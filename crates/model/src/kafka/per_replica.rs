@@ -95,7 +95,8 @@ fn find<T: Copy>(own: &[(PartitionId, T)], partition: &PartitionId) -> Option<T>
 pub struct SortedLookup<'a, T>(BTreeMap<BrokerId, &'a [(PartitionId, T)]>);
 
 impl<T: Copy> SortedLookup<'_, T> {
-    /// For each broker, `partition` must not be lower than in the previous call.
+    /// Returns the value of one replica. `partition` must not be lower than in the previous call
+    /// for the same broker.
     pub fn get(&mut self, partition: &PartitionId, broker: BrokerId) -> Option<T> {
         skip_to(self.0.get_mut(&broker)?, partition)
     }

@@ -23,9 +23,9 @@ pub const THROTTLED_REPLICAS: [&str; 2] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlowReplication {
     pub partitions: PartitionSet,
-    /// The brokers with the limit.
+    /// The brokers whose throttle delays the reassignments.
     pub brokers: BTreeSet<BrokerId>,
-    /// The lowest limit.
+    /// The lowest throttle among these brokers.
     pub bytes_per_s: u64,
     /// How long the reassignment takes. `None` if producers write faster than the limit, so that it
     /// never ends.

@@ -1,7 +1,8 @@
 //! The timeouts that Tanist recommends, each as its name and its value in milliseconds.
 //!
 //! A host that loses its power or network closes no connection. Clients and brokers then wait for
-//! their own timeouts, whatever Tanist does. `docs/guides/lost-host.md` has the gain and the price.
+//! their own timeouts, whatever Tanist does. `docs/guides/lost-host.md` explains what shorter
+//! timeouts gain and what they cost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::BrokerId;
 
-/// The settings that decide how long a broker forwards requests to a lost controller. Forecasts
-/// need their values, whatever Tanist recommends.
+/// The settings that decide how long a broker keeps forwarding requests to a controller whose host
+/// is lost. Forecasts need their values even if Tanist recommends no value for them.
 pub const FORWARDING: [&str; 2] = [CONTROLLER_REQUEST, CONNECTION_SETUP];
 
 /// How long a broker waits for a response from the controller.
@@ -25,21 +26,24 @@ pub const CONNECTION_SETUP: &str = "socket.connection.setup.timeout.ms";
 /// learns of it before the new leader does. `acks=all` writes wait for that follower.
 pub const FETCH_BACKOFF: &str = "replica.fetch.backoff.ms";
 
-/// For `server.properties`. If this list is empty, Tanist recommends nothing for brokers.
+/// The timeouts that Tanist recommends for the brokers' `server.properties`. If this list is empty,
+/// Tanist recommends nothing for brokers.
 pub const BROKER: &[(&str, u32)] = &[
     (CONTROLLER_REQUEST, 2000),
     (CONNECTION_SETUP, 1000),
     (FETCH_BACKOFF, 100),
 ];
 
-/// For producers and consumers in Java.
+/// The timeouts that Tanist recommends for producers and consumers in Java.
 pub const JAVA: &[(&str, u32)] = &[("request.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
 
-/// For consumers and producers without transactions that are built on librdkafka.
+/// The timeouts that Tanist recommends for clients that are built on librdkafka, except
+/// transactional producers.
 pub const LIBRDKAFKA: &[(&str, u32)] = &[("socket.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
 
-/// For transactional producers of librdkafka. They keep the default of `socket.timeout.ms`, because
-/// a write that they repeat early can end in a fatal error ("sequence desynchronization").
+/// The timeouts that Tanist recommends for transactional producers of librdkafka. These producers
+/// keep the default of `socket.timeout.ms`, because repeating a write early can end in a fatal
+/// error ("sequence desynchronization").
 pub const LIBRDKAFKA_TRANSACTIONAL: &[(&str, u32)] = &[(CONNECTION_SETUP, 2000)];
 
 /// A recommended timeout, compared with the values that the brokers have.
@@ -97,6 +101,7 @@ pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Kafka's default for `broker.session.timeout.ms`.
 pub const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// How much later than the controller a broker may show that a reassignment has ended. If it still
-/// shows old and new replicas after this time, somebody wants all of them.
+/// How much later than the controller a broker may show that a reassignment has ended. If a broker
+/// still shows both the old and the new replicas after this time, its metadata is not just late:
+/// somebody has assigned all of them on purpose.
 pub const METADATA_DELAY_MAX: Duration = Duration::from_secs(30);

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::{NodeId, Person};
 use crate::settings::people::UserRole;
 
-/// How many different refusals an audit record lists for strangers, and how many for people with a
-/// name. The limits are separate, so that a flood of strangers cannot hide what a known person has
-/// tried.
+/// How many different refusals an audit record lists. The limit applies once to anonymous requests
+/// and once to those of known people, so that a flood of anonymous requests cannot hide what a
+/// known person has tried.
 const LISTED_REFUSALS_MAX: usize = 8;
 
 /// How a request has reached Tanist. The node finds this out itself, and no client can set it.
@@ -41,9 +41,9 @@ pub enum LoginKind {
     Socket,
     Token,
     Certificate,
-    /// On the web page, with a token.
+    /// The person has signed in on the web page with a token.
     PageToken,
-    /// On the web page, with OpenID Connect.
+    /// The person has signed in on the web page with OpenID Connect.
     IdentityProvider,
 }
 

@@ -98,7 +98,8 @@ impl AuditSearch {
         }
     }
 
-    /// Returns the search for the rest, if this one has stopped just before `index`.
+    /// Returns the search for the next page of results. `index` is the first record that this
+    /// search has not looked at.
     pub fn continued_at(&self, index: RecordIndex) -> Self {
         let mut next = self.clone();
         if self.from.is_some() {
@@ -139,7 +140,8 @@ impl AuditSearch {
         *self != fast
     }
 
-    /// Replaces "7d" and "yesterday", so that the period stays the same when the search continues.
+    /// Turns relative times, such as "7d" and "yesterday", into absolute ones. The period then
+    /// stays the same when the search continues on its next page.
     pub(super) fn fix_times(&mut self, now: DateTime) {
         self.on = self.on.map(|day| Day::Date(day.date(now.date())));
         self.since = self.since.map(|since| since.at(now));

@@ -18,7 +18,8 @@ const SENTENCE_CHARS_MAX: usize = 600;
 #[serde(try_from = "String")]
 pub struct Sentence(String);
 
-/// What the previous sentence was about. The words "it" and "its" mean this.
+/// The topic, broker or change that the previous sentence of a chat was about. The words "it" and
+/// "its" in the next sentence refer to it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Focus {
     pub topic: Option<String>,
@@ -32,7 +33,8 @@ pub struct Focus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Interpretation {
     pub meaning: Meaning,
-    /// Whether the command comes from a weak match, so that it may answer another question.
+    /// Whether the sentence matched the command only weakly, so that the command may not be what
+    /// the operator asked for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_guess: bool,
     /// Other commands that may fit, if the meaning is a guess.
@@ -41,7 +43,8 @@ pub struct Interpretation {
     /// Whether each choice is a request of its own, so that the operator may choose all of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_several_requests: bool,
-    /// For each choice that is a change, what it does: "6 to 18 partitions".
+    /// A short description of each choice that would change the cluster, such as "6 to 18
+    /// partitions".
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub effects: BTreeMap<String, String>,
     pub focus: Focus,
@@ -110,11 +113,12 @@ pub struct ToolCall {
     pub tool: String,
     /// As JSON.
     pub arguments: String,
-    /// Fields of the call that the server wants back, such as a signature.
+    /// The fields of this tool call that the language model's server expects back in the next
+    /// request, such as a signature.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub call_fields: Map<String, Value>,
-    /// Fields of the whole message that the server wants back, such as the model's thoughts. Only
-    /// the first call of a message has them.
+    /// The fields of the whole message that the language model's server expects back in the next
+    /// request, such as the model's thoughts. Only the first tool call of a message has them.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub message_fields: Map<String, Value>,
 }
@@ -125,7 +129,7 @@ pub struct ToolCall {
 pub enum ModelTurn {
     /// [`ChatMessage::Model`] or [`ChatMessage::Calls`].
     Message(ChatMessage),
-    /// The beginning of its text.
+    /// The model is still writing. This is its text so far.
     Writing(String),
     Failed(ModelFailure),
     /// `llm.chat` is off.

@@ -21,7 +21,8 @@ pub struct Notification {
     pub title: String,
     /// What Tanist did or does next, and what the reader should do. One sentence each.
     pub details: Vec<String>,
-    /// What the reader can do. The title is line 0, and the details follow.
+    /// The commands that the alert offers, with their positions in its text. The title is line 0,
+    /// and the details follow.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<PlacedAction>,
     /// Whether the title names or counts partitions that are in trouble.

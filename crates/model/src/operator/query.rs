@@ -82,7 +82,8 @@ pub struct PartitionQuery {
     pub page: PartitionPage,
 }
 
-/// More conditions for a list of partitions. Its counts leave out the other partitions, too.
+/// Further conditions for a list of partitions. The counts in the answer also include only the
+/// partitions that meet them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema, clap::Args)]
 #[serde(default)]
 pub struct PartitionFilter {
@@ -106,7 +107,7 @@ pub struct PartitionFilter {
     pub reassigning: bool,
 }
 
-/// One answer contains only a part of a long list.
+/// Which part of a long list of partitions an answer should contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionPage {
@@ -175,15 +176,15 @@ pub struct GroupQuery {
     pub topics: BTreeSet<String>,
 }
 
-/// The traffic of a forecast.
+/// The traffic that a capacity forecast assumes.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub struct Traffic {
     /// Forecast for this many times the present traffic.
     pub times: u32,
-    /// What a new topic with three replicas receives in addition, if Kafka keeps its records for 7
-    /// days.
+    /// The traffic of an additional topic that the forecast should include. It assumes that the
+    /// topic has three replicas, and that Kafka keeps its records for 7 days.
     #[serde(default, skip_serializing_if = "is_default")]
     pub new_topic_bytes_per_s: u64,
 }
@@ -203,7 +204,7 @@ pub enum TrendQuery {
     Broker(BrokerId),
     Topic(TopicName),
     Group(String),
-    /// Only the lag in time, of at most 200 groups.
+    /// Several consumer groups, at most 200. The answer has only their lag in seconds.
     Groups(#[schemars(with = "Vec<String>")] BTreeSet<String>),
 }
 

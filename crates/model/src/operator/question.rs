@@ -124,7 +124,8 @@ impl FromStr for WhyQuestion {
             || question.incident.is_some()
             || question.moment.is_some();
         match (&question.topic, asks) {
-            // Nearly every word could name a topic. Beside another subject, it is rather a mistake.
+            // A question about a topic may name nothing else. Nearly every unknown word is a valid
+            // topic name, so next to another subject, such a word is more likely a mistake.
             (Some(topic), true) => Err(QuestionError::UnknownWord(topic.text().to_owned())),
             (None, false) => Err(QuestionError::NothingToLookUp(text.to_owned())),
             _ => Ok(question),
@@ -336,7 +337,8 @@ mod tests {
         check_error(&"x".repeat(513), "a question has at most 512 bytes");
     }
 
-    /// Parses `text`, and then its display form.
+    /// Checks that `text` parses to a question that is displayed as `display`, and that `display`
+    /// parses to the same question.
     fn check(text: &str, display: &str) {
         let question: WhyQuestion = text.parse().unwrap();
         assert_eq!(question.to_string(), display);

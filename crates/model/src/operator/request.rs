@@ -38,7 +38,8 @@ pub struct OperatorRequest {
     /// The operator's name from the socket or the client certificate. The request itself cannot set
     /// it.
     pub by: Person,
-    /// The server sets this too. `None` if the request does not come from outside.
+    /// How the person has logged in. The server sets this, and the request itself cannot. `None` if
+    /// the request does not come from outside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Box<Login>>,
     pub body: RequestBody,
@@ -174,20 +175,23 @@ pub enum RequestBody {
     Change(ChangeCommand),
 }
 
-/// Tanist needs up to 10 s to plan the replicas of a large cluster, and other plans may come first.
+/// How long a node waits for the answer to a request that needs a plan. Tanist needs up to 10 s to
+/// plan the replicas of a large cluster, and other plans may come first.
 const PLANNING_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Enough for an election in the trio, which takes seconds. A commit takes milliseconds.
+/// How long a node waits for the answer to a request that needs no plan. This is long enough for
+/// the election of a trio leader, which takes seconds. A Raft commit takes only milliseconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Which part of Tanist answers a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AnsweredBy {
-    /// The controller of the node that a person asks. This changes nothing.
+    /// Tanist's controller on whichever node receives the request. Such a request changes nothing.
     AnyController,
-    /// The trio leader's controller, which can change something.
+    /// Tanist's controller on the trio leader. Such a request can change something.
     TrioLeadersController,
-    /// The trio leader's monitor. Only that has recent log end offsets and the consumer groups.
+    /// The monitor on the trio leader. No other node has recent log end offsets and the consumer
+    /// groups.
     TrioLeadersMonitor,
     /// This node's copy of the audit log.
     AuditLog,
@@ -210,8 +214,8 @@ pub struct RequestRule {
     pub answered_by: AnsweredBy,
     /// The lowest role that may send it.
     pub role: UserRole,
-    /// How long a node waits for the answer of the trio. Servers and clients wait a little longer,
-    /// so that its answer arrives first.
+    /// How long a node waits for the trio to answer the request. Servers and clients wait a little
+    /// longer, so that they get the node's answer before their own timeout.
     pub within: Duration,
 }
 
@@ -237,8 +241,8 @@ impl RequestBody {
         self.rule().role == UserRole::Reader
     }
 
-    /// Replaces times such as "5 min ago" by what they mean now, in UTC. "Why tuesday" becomes the
-    /// list of that day.
+    /// Turns relative times such as "5 min ago" into absolute ones in UTC. A `why` question about a
+    /// whole day, such as "why tuesday", becomes a request for the audit records of that day.
     pub fn fix_times(&mut self, now: DateTime) {
         if let Self::Why { question } = self
             && let Some(day) = question.only_day()
@@ -260,8 +264,8 @@ impl RequestBody {
         }
     }
 
-    /// Returns the request that only shows the plan of this one. `None` if this one requests no
-    /// change.
+    /// Returns the request that previews the change which this request asks for. Returns `None` if
+    /// it asks for no change.
     pub fn to_preview(&self) -> Option<Self> {
         if let Self::Change(command) = self {
             command.to_preview().map(Self::Change)
@@ -326,7 +330,8 @@ impl RequestBody {
                 (AnsweredBy::TrioLeadersController, UserRole::Approver)
             }
             Self::Change(command) => match command {
-                // Only the trio leader knows which applications read the topic.
+                // The trio leader must answer a preview of more partitions, because only it knows
+                // which applications read the topic.
                 ChangeCommand::Preview {
                     request: ChangeRequest::Partitions { .. },
                     ..

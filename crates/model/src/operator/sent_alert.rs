@@ -1,5 +1,5 @@
-//! What each receiver of alerts knows. The nodes share it, so that any of them can continue to
-//! send.
+//! Which alerts each receiver has got. The nodes share this data, so that any of them can continue
+//! the sending.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,12 @@ pub struct SentAlert {
     pub notification: Notification,
     /// Rises whenever the notification changes, and when the alert ends or begins again.
     pub version: u64,
-    /// The version with which the alert began. If it ended and began again, the newer one.
+    /// The `version` with which the alert began. If the alert has ended and begun again, this is
+    /// the version of the newer beginning.
     pub began_with: u64,
     /// When it ended, in milliseconds since 1970 UTC.
     pub ended_wall_ms: Option<u64>,
-    /// By the name of the receiver.
+    /// What each receiver has got of this alert, by the name of the receiver.
     pub deliveries: BTreeMap<String, Delivery>,
 }
 
@@ -33,13 +34,14 @@ pub struct SentAlert {
 pub struct Delivery {
     /// Rises with each change. If two nodes have different copies, the higher one is newer.
     pub revision: u64,
-    /// The newest version that arrived, and 0 if none did.
+    /// The last `SentAlert::version` that this receiver has got, or 0 if it has got none.
     pub version: u64,
-    /// The level of that version, as long as the alert is open at the receiver.
+    /// The level with which the alert is open at the receiver. `None` if it is not open there.
     pub open_as: Option<AlertLevel>,
     /// When the alert was opened at the receiver, in milliseconds since 1970 UTC.
     pub opened_wall_ms: u64,
-    /// The receiver's name for its message, if messages can be edited.
+    /// The receiver's ID for the message about this alert. Present only if the receiver's messages
+    /// can be edited.
     pub message_id: Option<String>,
     /// The node that is sending a message now.
     pub sending: Option<NodeId>,

@@ -18,8 +18,8 @@ pub struct BrokerSetting {
 /// Whether a broker setting may differ between brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingScope {
-    /// A number of threads, which can differ between brokers. Kafka at most halves or doubles it at
-    /// once.
+    /// The setting is a number of threads, and can differ between brokers. In one change, Kafka
+    /// allows at most halving or doubling it.
     Threads,
     /// All brokers must have the same value.
     Cluster,

@@ -18,7 +18,7 @@ pub struct TanistSetting {
     pub bolder: BolderValue,
 }
 
-/// Which values let Tanist do more by itself, or do it earlier.
+/// Which values of a setting are bolder: they let Tanist do more by itself, or act earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BolderValue {
     Higher,
@@ -91,7 +91,7 @@ pub struct ChangedSetting {
     pub change: ChangeId,
     pub by: Actor,
     pub reason: Option<Reason>,
-    /// Only for display.
+    /// When the setting was changed, in milliseconds since 1970 UTC. Only for display.
     pub wall_ms: u64,
 }
 

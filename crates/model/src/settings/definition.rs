@@ -82,7 +82,8 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// Sets the value that the settings file contains. Errors: what is wrong with it.
+    /// Sets the value that the settings file contains. If the value is invalid, the error says what
+    /// is wrong with it.
     pub fn set(&mut self, written: Json) -> Result<(), String> {
         let result = if written == "" {
             Err("must not be empty".to_owned())
@@ -96,7 +97,8 @@ impl<'a> Setting<'a> {
     }
 }
 
-/// A type of settings. If not stated otherwise, the settings file contains what serde writes.
+/// A type that the value of a setting can have. By default, the settings file contains the value as
+/// serde writes it.
 pub trait SettingValue: Serialize + DeserializeOwned + PartialOrd {
     /// Returns the value as in the settings file, or `Null` if it is not set.
     fn to_file(&self) -> Json {
@@ -104,7 +106,8 @@ pub trait SettingValue: Serialize + DeserializeOwned + PartialOrd {
         serde_json::to_value(self).unwrap_or_default()
     }
 
-    /// Errors: what is wrong with the value.
+    /// Parses a value from the settings file. If the value is invalid, the error says what is wrong
+    /// with it.
     fn from_file(written: Json) -> Result<Self, String> {
         serde_json::from_value(written).map_err(|error| error.to_string())
     }
@@ -138,8 +141,8 @@ impl<T: SettingValue> SettingValue for Option<T> {
 }
 
 impl SettingValue for PathBuf {
-    /// Refuses a URL in place of the file that should contain it. The URL can be a secret, and
-    /// `config print` would show it.
+    /// Parses the path of a file, and refuses a URL. Somebody may write a secret URL here instead
+    /// of the path of the file that contains it, and `config print` would then show the secret.
     fn from_file(written: Json) -> Result<Self, String> {
         match String::from_file(written)? {
             text if text.contains("://") => {
@@ -150,8 +153,8 @@ impl SettingValue for PathBuf {
     }
 }
 
-/// A type of which a setting can contain several. If not stated otherwise, the settings file
-/// contains an array.
+/// A type for the items of a setting that is a list. By default, the settings file contains the
+/// list as an array.
 pub trait ListItem: Serialize + DeserializeOwned + PartialOrd {
     fn list_to_file(list: &[Self]) -> Json {
         serde_json::to_value(list).unwrap_or_default()
@@ -325,7 +328,7 @@ macro_rules! settings {
 }
 pub use settings;
 
-/// Short forms for the entries of [`settings!`].
+/// Short for `Duration::from_millis`, for the entries of [`settings!`].
 pub const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }

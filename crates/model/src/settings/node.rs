@@ -19,7 +19,8 @@ pub struct NodeSettings {
     pub digests: BTreeMap<ComparedSetting, Digest>,
 }
 
-/// What the nodes compare.
+/// A setting that the nodes compare with each other, because it must be the same in all their
+/// settings files.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -17,8 +17,8 @@ pub const DIGEST_PREFIX: &str = "sha256:";
 /// The longest name of a person.
 pub const NAME_CHARS_MAX: usize = 128;
 
-/// Returns whether a person can have this name. Tanist's own name is taken, because audit records
-/// show both as names.
+/// Returns whether a person can have this name. "Tanist" is not allowed, because audit records
+/// would not tell that person from Tanist itself.
 pub fn is_valid_name(name: &str) -> bool {
     (1..=NAME_CHARS_MAX).contains(&name.chars().count())
         && !name.chars().any(char::is_control)
@@ -51,7 +51,7 @@ impl PersonSetting {
         role.or_else(|| name.strip_prefix(TOKENS).and_then(person).map(Self::Token))
     }
 
-    /// Errors: which values are allowed.
+    /// Checks a value for this setting. The error says which values are allowed.
     pub fn check(&self, value: &str) -> Result<(), &'static str> {
         let is_valid = match self {
             Self::Role(_) => value.parse::<UserRole>().is_ok(),
@@ -92,7 +92,7 @@ pub enum RoleSource {
     Default,
     /// `api.roles` in the settings file of the node that answers.
     SettingsFile,
-    /// An admin, at this time in milliseconds since 1970 UTC.
+    /// An admin has set the role, at this time in milliseconds since 1970 UTC.
     ChangedBy { admin: Actor, wall_ms: u64 },
 }
 

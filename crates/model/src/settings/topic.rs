@@ -45,7 +45,8 @@ pub(super) enum Danger {
     AnotherPolicyDeletes,
     TrueAllowsUncleanElections,
     LowerRefusesTimestamps,
-    /// Kafka checks only the timestamps that producers have set.
+    /// The value `CreateTime` can make Kafka refuse records, because Kafka checks only the
+    /// timestamps that producers have set.
     CreateTimeRefusesTimestamps,
     /// Below this value, Kafka writes many small files.
     LowMeansManyFiles(i64),
@@ -89,7 +90,8 @@ pub const SEGMENT_BYTES: &str = "segment.bytes";
 /// The setting that lets Kafka elect a replica outside the ISR, which can lose records.
 pub const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 const UNLIMITED: i64 = -1;
-/// With this local retention, brokers keep all records that the topic has.
+/// The special value of a local retention setting that means "the same as the topic's total
+/// retention". Brokers then keep all records that the topic has.
 pub const SAME_AS_RETENTION: i64 = -2;
 pub(super) const INT_MAX: i64 = i32::MAX as i64;
 pub(super) const BOOLEAN: ValidValues = ValidValues::OneOf(&["true", "false"]);
@@ -125,7 +127,8 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 18] = [
         Danger::LowerDeletes,
         "how many bytes Kafka keeps of each partition",
     ),
-    // Brokers delete a segment only after tiered storage has it, so no record is lost.
+    // A lower local retention is harmless: brokers delete a segment only after tiered storage has
+    // it, so no record is lost.
     setting(
         LOCAL_RETENTION_MS,
         ValidValues::Time {
@@ -245,7 +248,8 @@ pub fn topic_setting(name: &str) -> Option<&'static KafkaSetting> {
 }
 
 impl KafkaSetting {
-    /// Returns the value as Kafka expects it, or the values that are allowed.
+    /// Parses a value that a person has typed, and returns it in the form that Kafka expects. The
+    /// error describes the allowed values.
     pub fn parse(&self, text: &str) -> Result<String, String> {
         let text = text.trim();
         let whole = |min: i64, max: i64, value: Option<i64>| {

@@ -17,7 +17,8 @@ use crate::failover::plan::Plan;
 use crate::kafka::metadata::ClusterMetadata;
 use crate::operator::notification::LOST_RECORDS;
 
-/// Who leads now. The audit log does not show every election of Kafka itself.
+/// The source for the present leaders of partitions. The audit log is not enough, because it does
+/// not show every election that Kafka makes by itself.
 #[derive(Debug, Clone, Copy)]
 pub enum PresentLeaders<'a> {
     Unknown,
@@ -30,23 +31,26 @@ pub enum PresentLeaders<'a> {
 pub struct Leaders {
     /// The partitions that the broker led, as far as decisions show them.
     pub led: BTreeSet<PartitionId>,
-    /// The names of their topics.
+    /// The names of the topics of the partitions in `led`.
     pub topics: BTreeMap<TopicId, String>,
     pub takeovers: Takeovers,
-    /// Their first new leaders if Tanist has not elected them.
+    /// The first new leader of each partition that was taken over without Tanist.
     pub elected_by_others: BTreeMap<PartitionId, BrokerId>,
-    /// Who leads them now, if that is known for all. `None` stands for a partition without a leader.
+    /// The present leader of each of these partitions, with `None` for a partition without a
+    /// leader. The whole field is `None` unless all of them are known.
     pub present: Option<BTreeMap<PartitionId, Option<BrokerId>>>,
-    /// Whether the broker was seen without partitions to lead.
+    /// Whether the failed broker was seen to lead no partition at some point since its failure.
     pub has_led_nothing: bool,
-    /// Whether no finding has concerned its leadership.
+    /// Whether the broker has failed only as a follower, so that no finding has called for new
+    /// leaders.
     pub has_failed_only_as_follower: bool,
-    /// Empty once the incident has ended.
+    /// The brokers that have taken over partitions and have then failed themselves. Empty once the
+    /// incident has ended.
     pub failed_too: Vec<FailedSuccessor>,
 }
 
 impl Leaders {
-    /// Returns the first new leaders, sorted by broker.
+    /// Returns the brokers that first took over the failed broker's partitions, sorted by ID.
     pub(super) fn successors(&self) -> Vec<Successor> {
         let chosen = self.takeovers.chosen.iter();
         let by_tanist = chosen.map(|(id, (leader, _))| (id, *leader, true));
@@ -89,7 +93,8 @@ pub(super) struct Failure<'a> {
     pub(super) response: &'a IncidentResponse,
 }
 
-/// Reads all audit records from the beginning of the incident to its end.
+/// Works out who has led the failed broker's partitions, and which records were lost. It goes
+/// through all audit records from the beginning of the incident to its end.
 pub(super) fn follow(
     failure: &Failure<'_>,
     records: &[IndexedRecord<'_>],
@@ -207,7 +212,9 @@ impl<'a> History<'a> {
             takeovers.note_other_plan(broker, plan, outcome);
         }
 
-        // The metadata can show an election before the outcome of its plan is recorded.
+        // Tanist has elected these leaders, so they were not elected by others. They can be listed
+        // there by mistake, because the metadata can show an election before the outcome of its
+        // plan is recorded.
         let by_others = &mut self.leaders.elected_by_others;
         by_others.retain(|id, _| !takeovers.chosen.contains_key(id));
     }
@@ -230,14 +237,16 @@ impl<'a> History<'a> {
         let leaders = &mut self.leaders;
         let failed = Some(failure.broker);
         if failure.is_open {
-            // This node can have the audit record of a failover before it has the metadata.
+            // Ignore metadata in which the failed broker still leads a partition that Tanist has
+            // moved. This node can have the audit record of a failover before it has the new
+            // metadata.
             let mut elected = leaders.takeovers.last_elected.iter();
             if elected.any(|(id, last)| Some(*last) != failed && now.get(id) == Some(&failed)) {
                 return;
             }
 
-            // Kafka can fence a broker that has failed only as a follower, and no decision need
-            // follow.
+            // Check the present leaders too. If a broker has failed only as a follower, Kafka can
+            // fence it without any decision of Tanist that records this.
             leaders.has_led_nothing |= now.values().all(|leader| *leader != failed);
         }
         leaders.present = Some(now);
@@ -296,7 +305,8 @@ impl<'a> History<'a> {
         let leaders = &self.leaders;
         let was_replaced = leaders.has_led_nothing && !leaders.led.is_empty();
 
-        // The plan can belong to another incident, whose audit records were not read.
+        // Check `response` too. The plan that elected the leaders can belong to another incident,
+        // whose audit records were not read.
         let has_elected = !leaders.takeovers.chosen.is_empty() || !response.successors().is_empty();
         let replacement = if has_elected {
             Replacement::ByTanist

@@ -41,8 +41,9 @@ fn is_failover(plan: &Plan) -> bool {
     matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
 }
 
-/// Returns the audit records up to the moment when Kafka has replaced the leaders, if Tanist had
-/// not done it before. What Tanist does later, for example after a pause, no longer helps clients.
+/// Returns only the audit records up to the moment when Kafka replaced the leaders, if Kafka was
+/// faster than Tanist. Otherwise, returns all records. Tanist's later actions, for example after a
+/// pause, no longer help clients.
 fn until_kafka_helped<'a, 'b>(records: &'a [&'b AuditRecord]) -> &'a [&'b AuditRecord] {
     let helped = records
         .iter()
@@ -59,9 +60,11 @@ fn until_kafka_helped<'a, 'b>(records: &'a [&'b AuditRecord]) -> &'a [&'b AuditR
     }
 }
 
-/// Returns whether the only outage of a failure has ended when Kafka fenced the broker.
+/// Returns whether writes worked again at the moment when Kafka fenced the failed broker. Returns
+/// `false` unless the audit records show exactly one write outage that has ended.
 pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&AuditRecord]) -> bool {
-    // The decision and the end of the outage can come from two readings of the metadata.
+    // How far apart the fence and the end of the outage may be recorded to count as the same
+    // moment. Tanist can see them in two different readings of the metadata.
     const APART_MAX_MS: u64 = 1_000;
 
     let mut ends = records.iter().filter_map(|record| match &record.body {
@@ -72,7 +75,8 @@ pub(super) fn has_fence_ended_outage(broker: BrokerId, records: &[&AuditRecord])
         return false;
     };
 
-    // If Tanist has done all the work, it has nothing left to do long before the fence.
+    // Find the first decision in which Tanist had nothing left to do. If Tanist's own failover has
+    // moved everything, that decision comes long before the fence.
     let Some(replaced) = records.iter().find(|record| shows_leaders_replaced(record)) else {
         return false;
     };
@@ -111,7 +115,8 @@ pub(super) fn interventions(records: &[&AuditRecord]) -> Vec<Intervention> {
             _ => continue,
         };
 
-        // A plan is recorded when it begins to wait, and again when it starts.
+        // List each intervention once. A plan is recorded twice: when it begins to wait, and again
+        // when it starts.
         let intervention = Intervention {
             by: by.clone(),
             kind,
@@ -172,8 +177,9 @@ pub(super) fn response(records: &[&AuditRecord]) -> IncidentResponse {
         }
     }
 
-    // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do.
-    // That does not explain why it did nothing before.
+    // Choose the decision that best explains why Tanist did not act. The newest one is often
+    // useless: after Kafka has moved the leaders, or the broker has returned, it only says that
+    // nothing is left to do.
     let was_held = |decision: &&&Decision| {
         matches!(
             decision.verdict,
@@ -217,8 +223,8 @@ fn shows_leaders_replaced(record: &AuditRecord) -> bool {
         return false;
     };
 
-    // A slow follower that has left the ISRs keeps its own partitions, and can still fail as their
-    // leader.
+    // "Nothing affected" does not always mean that the broker leads nothing. A slow follower that
+    // has left the ISRs still leads its own partitions, and can later fail as their leader.
     let still_leads = decision.finding.as_ref().is_some_and(|finding| {
         finding.kind == FindingKind::SlowFollower && finding.partitions_led > 0
     });

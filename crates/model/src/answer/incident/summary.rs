@@ -34,15 +34,18 @@ pub struct IncidentSummary<'a> {
     pub opening: (RecordIndex, &'a Finding),
     /// The newest diagnosis. It counts only the partitions that the broker still led then.
     pub diagnosis: (RecordIndex, &'a Finding),
-    /// A slow follower is often the first sign of this other failure.
+    /// The failure that the broker turned out to have, if it was first diagnosed as a slow
+    /// follower. A slow follower is often the first sign of another failure.
     pub later_kind: Option<FindingKind>,
     /// The failover that has worked, or else the last one that was planned.
     pub failover: Option<(&'a Decision, Option<&'a Outcome>)>,
     pub leaders: Leaders,
     pub ongoing: Option<OngoingOutage>,
-    /// `None` if the incident has ended, or if the audit records show no obstacle.
+    /// Why Tanist does not go on with the incident. `None` if the incident has ended, or if the
+    /// audit records show no obstacle.
     pub waits_for: Option<Wait<'a>>,
-    /// The language model's first review, and its first later doubt or else its newest review.
+    /// At most two reviews of the language model. The first is its oldest review. The second is the
+    /// first later review with a doubt, or the newest review if there is no such doubt.
     pub reviews: Vec<(RecordIndex, &'a Review)>,
 }
 
@@ -51,7 +54,7 @@ pub struct IncidentSummary<'a> {
 pub struct OngoingOutage {
     /// In milliseconds since 1970 UTC.
     pub since_wall_ms: u64,
-    /// How long writes had stopped before, in the same failure.
+    /// The total length of the earlier write outages of the same failure.
     pub earlier: Duration,
 }
 
@@ -66,9 +69,9 @@ pub enum Wait<'a> {
 /// Sums up each failure of an incident, newest first. A broker can fail again before its incident
 /// ends. Returns nothing if no audit record opens the incident.
 ///
-/// `records` come oldest first. They should include the others from that time, because plans of
-/// other incidents and recoveries can move the same partitions. `session_timeout` is Kafka's
-/// `broker.session.timeout.ms`.
+/// `records` come oldest first. They should include the audit records of other incidents and
+/// changes from that time, because those plans can move the same partitions. `session_timeout` is
+/// Kafka's `broker.session.timeout.ms`.
 pub fn summarize<'a>(
     id: IncidentId,
     mut records: &[IndexedRecord<'a>],
@@ -113,8 +116,8 @@ impl<'a> IncidentSummary<'a> {
         }
         let kind = meter.kind().unwrap_or(opened.kind);
 
-        // A failover must first wait for another controller, and no audit record shows for how
-        // long.
+        // Give no estimate for mode `auto` if the failed broker was also the active controller. A
+        // failover must then wait for a new controller, and no audit record shows for how long.
         let mut cost = meter.cost(session_timeout);
         if let Some(cost) = &mut cost
             && was_active_controller(opened.broker, &own)
@@ -131,8 +134,9 @@ impl<'a> IncidentSummary<'a> {
         });
         let response = response(&own);
 
-        // If Tanist has left partitions to Kafka, the audit records show what Kafka's failover
-        // took. A calculation beside that would be a second figure for the same thing.
+        // If Tanist has left partitions to Kafka, the outage lasted until Kafka's own failover. Use
+        // that measured time as the figure for Kafka alone. An estimate beside it would be a second
+        // figure for the same thing.
         if let Some(cost) = &mut cost
             && matches!(response, IncidentResponse::MovedLeadership { .. })
             && matches!(cost.kafka_alone, Some(Outage::About(_)))
@@ -188,7 +192,8 @@ impl<'a> IncidentSummary<'a> {
         })
     }
 
-    /// Notes that the broker had recovered before it failed again.
+    /// Ends this failure at `wall_ms`, when the broker's next failure began. The broker must have
+    /// recovered by then.
     fn end_at(&mut self, wall_ms: u64) {
         self.report.end.get_or_insert(IncidentEnd {
             wall_ms,
@@ -235,7 +240,7 @@ fn diagnosis<'a>(own: &[IndexedRecord<'a>]) -> Option<(RecordIndex, &'a Finding)
         .iter()
         .filter_map(|&(index, record)| Some((index, finding_of(&record.body)?)));
 
-    // That the broker starts again does not explain the incident.
+    // Skip findings that the broker is starting again, because they do not explain why it failed.
     findings.rfind(|(_, finding)| finding.kind != FindingKind::BrokerRecovering)
 }
 
@@ -291,7 +296,8 @@ fn wait<'a>(own: &[&'a AuditRecord], records: &[IndexedRecord<'_>]) -> Option<Wa
                     DecidedAction::AwaitApproval { .. } => Some(Wait::Approval(decision)),
                 };
             }
-            // A failback that waits has no plan to decide about.
+            // If a failback waits without a plan, no decision is recorded. Only this kind of record
+            // has the reason.
             Body::InactionRepeated {
                 why: why @ Inaction::NoPlan(_),
                 ..
@@ -302,8 +308,8 @@ fn wait<'a>(own: &[&'a AuditRecord], records: &[IndexedRecord<'_>]) -> Option<Wa
     None
 }
 
-/// Returns the failback or undo that waits for a person. Obstacles that were recorded after it can
-/// have ended without an audit record.
+/// Returns the failback or undo that waits for a person's approval. It ignores obstacles that were
+/// recorded later, because those can end without an audit record.
 fn pending_failback<'a>(own: &[&'a AuditRecord]) -> Option<&'a Decision> {
     let mut pending: Option<&Decision> = None;
     for &record in own {
@@ -322,8 +328,8 @@ fn pending_failback<'a>(own: &[&'a AuditRecord]) -> Option<&'a Decision> {
     pending.filter(|decision| decision.finding.is_none())
 }
 
-/// Returns whether only another plan held a decision back, and has ended since. The decision before
-/// it then applies again, without a new audit record.
+/// Returns whether the guard held this decision back only because another plan was running, and
+/// that plan has ended since. The previous decision then applies again, without a new audit record.
 fn waited_for_ended_plan(decision: &Decision, records: &[IndexedRecord<'_>]) -> bool {
     let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict else {
         return false;

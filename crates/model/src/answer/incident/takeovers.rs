@@ -14,22 +14,26 @@ use crate::kafka::metadata::{ClusterMetadata, PartitionSet};
 /// part of a summary for its alerts, because it cannot read the audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Takeovers {
-    /// Who took each partition over, and why. Without a reason, the load has decided.
+    /// The broker that took over each partition, and why it was chosen. The reason is `None` if
+    /// only the load has decided.
     pub chosen: BTreeMap<PartitionId, (BrokerId, Option<WinReason>)>,
-    /// Whom Tanist has elected last for these partitions.
+    /// The leader that Tanist has most recently elected for each partition that was taken over.
     pub last_elected: BTreeMap<PartitionId, BrokerId>,
     pub loss: AcksOneLoss,
 }
 
-/// What plans have counted. Records that only the failed broker had are lost in addition.
+/// The records of producers with acks=1 that Tanist's elections are known to have deleted. Records
+/// that only the failed broker had are lost too, but are not counted here.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AcksOneLoss {
-    /// What the failovers have deleted at least. `None` does not mean that nothing is lost.
+    /// A lower bound for the records that the failovers have deleted. `None` does not mean that
+    /// nothing is lost.
     pub deleted: Option<RecordsAtRisk>,
-    /// The same for the failbacks, including those that a person has asked for.
+    /// A lower bound for the records that the failbacks have deleted, including failbacks that a
+    /// person has asked for.
     #[serde(default)]
     pub deleted_by_failback: Option<RecordsAtRisk>,
-    /// Records that a follower had, but not the new leader.
+    /// How many records another follower had, but the new leader lacked.
     pub records_given_up: u64,
 }
 
@@ -63,7 +67,8 @@ impl Takeovers {
         }
     }
 
-    /// Adds a plan from another incident. It can have replaced `broker` too.
+    /// Adds a plan from the incident of another broker. Such a plan can have replaced `broker` as a
+    /// leader too.
     pub fn note_other_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
         self.note_elections(broker, plan, outcome);
         if let Some(loss) = outcome.deleted_of_also_failed.get(&broker) {
@@ -101,7 +106,8 @@ impl Takeovers {
         self.chosen.extend(taken);
     }
 
-    /// Forgets the partitions that have returned to the broker, because they need a new takeover.
+    /// Forgets the partitions that `broker` has got back. Call it when the broker fails again,
+    /// because these partitions then need a new takeover.
     pub(super) fn note_new_failure(&mut self, broker: BrokerId) {
         self.last_elected.retain(|_, leader| *leader != broker);
         self.chosen
@@ -119,7 +125,8 @@ impl Takeovers {
         self.chosen.keys().copied().chain(with_loss).collect()
     }
 
-    /// Returns whether brokers have taken over, and all of them still lead these partitions.
+    /// Returns whether any partition was taken over, and each such partition is still led by the
+    /// broker that took it over.
     pub fn are_current(&self, metadata: &ClusterMetadata) -> bool {
         !self.chosen.is_empty()
             && self.chosen.iter().all(|(id, (leader, _))| {

@@ -41,9 +41,10 @@ pub struct NotInFormat(pub u16);
 impl AuditRecord {
     /// Leaves out the fields that are newer than `self.version`.
     ///
-    /// A node stops at a field that it does not know. Without this step, the first upgraded trio
-    /// leader would stop both followers, probably during the first failure. The trio leader derives
-    /// its own state from the same bytes as they do, so it does not remember such a field either.
+    /// A node stops if it reads a field that it does not know. Without this function, the first
+    /// upgraded trio leader would stop both other nodes, probably during the first broker failure.
+    /// The trio leader derives its own state from the same bytes as the other nodes, so it also
+    /// forgets the fields that are left out.
     pub fn without_newer_fields(self) -> Result<Self, NotInFormat> {
         if self.version == RECORD_VERSION {
             return Ok(self);
@@ -54,13 +55,14 @@ impl AuditRecord {
             .ok_or(NotInFormat(self.version))
     }
 
-    /// Returns the record without the fields that a JSON Schema lacks, or `None` if it would still
-    /// not fit.
+    /// Returns the record without the fields that the JSON Schema lacks. Returns `None` if the
+    /// record would still not match the schema.
     pub fn limited_to(&self, schema: &Value) -> Option<Self> {
         let known = known_part(&serde_json::to_value(self).ok()?, schema, schema)?;
         let limited = Self::deserialize(&known).ok()?;
 
-        // A field without `skip_serializing_if` would be written again with its default value.
+        // Check that the removed fields stay away. A field without `skip_serializing_if` would be
+        // written again with its default value.
         (serde_json::to_value(&limited).ok()? == known).then_some(limited)
     }
 }
@@ -113,7 +115,8 @@ fn known_fields(
     schema: &Value,
     root: &Value,
 ) -> Option<Map<String, Value>> {
-    // The name of a variant is its only field, so this also tells variants apart.
+    // Check the required fields. This also selects the right variant of an enum, because the name
+    // of a variant is its only field.
     for name in schema.get("required").map(as_list).unwrap_or_default() {
         if !fields.contains_key(name.as_str()?) {
             return None;
@@ -136,7 +139,8 @@ fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
     }
 
     match schema.get("patternProperties") {
-        // A map with numbers as keys has one pattern.
+        // The schema of a map with numbers as keys has a single pattern, which applies to all
+        // values.
         Some(patterns) => patterns.as_object()?.values().next(),
         None => schema.get("additionalProperties"),
     }

@@ -8,7 +8,8 @@ use crate::basics::ids::{BrokerId, Rack};
 use crate::basics::json::is_default;
 use crate::kafka::metadata::PartitionSet;
 
-/// The candidates of partitions for which the result is the same.
+/// The choice of a new leader for a group of partitions that have the same candidates and the same
+/// result.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LeaderChoice {
     pub partitions: PartitionSet,
@@ -18,11 +19,12 @@ pub struct LeaderChoice {
     /// failed broker.
     pub kafka_choice: Option<BrokerId>,
     pub candidates: Vec<Candidate>,
-    /// Which log end offsets the lags come from. `None` if no candidate has a score.
+    /// Whether the candidates' lags come from fresh or from older log end offsets. `None` if no
+    /// candidate has a score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_end_offsets: Option<LogEndOffsetsAge>,
-    /// The records that the chosen broker lacks although another follower has them, in all
-    /// partitions where that is more than the noise.
+    /// How many records the chosen broker lacks although another follower has them. The sum leaves
+    /// out partitions in which it lacks no more than a healthy follower can.
     #[serde(default, skip_serializing_if = "is_default")]
     pub records_given_up: u64,
 }
@@ -56,9 +58,10 @@ impl LeaderChoice {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum LogEndOffsetsAge {
-    /// At the same moment, after the leader had failed.
+    /// The offsets of all followers were read at the same moment, after the leader had failed.
     Fresh,
-    /// In the regular readings, up to some seconds ago and apart.
+    /// The offsets come from the regular readings. They can be some seconds old, and were not read
+    /// at the same moment.
     Old,
 }
 
@@ -71,8 +74,8 @@ pub struct Candidate {
     pub rack: Option<Rack>,
     /// How many partitions the broker led before the plan.
     pub partitions_led: u32,
-    /// How many records the replica is behind the longest surviving log, in the partition of the
-    /// choice where it lags most. `None` if it is not eligible, or if one of its lags is unknown.
+    /// The most records by which this replica is behind the longest surviving log, in any partition
+    /// of the choice. `None` if the replica is not eligible, or if one of its lags is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_records_max: Option<u64>,
 }
@@ -110,30 +113,34 @@ pub struct Score {
     /// Whether the broker has failed a short time ago, and may well do so again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_failed_recently: bool,
-    /// Leaders in the candidate's rack above an even share. The failed broker's rack adds to it.
+    /// How far the number of leaders in the candidate's rack is above an even share. The value is
+    /// higher if the failed broker is in the same rack.
     pub rack_permille: u32,
-    /// Leaders on the broker above an even share.
+    /// How far the number of partitions that the broker leads is above an even share.
     pub load_permille: u32,
-    /// Incoming bytes of the broker's leaders above an even share. 0 if unknown.
+    /// How far the incoming bytes of the partitions that the broker leads are above an even share.
+    /// 0 if unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bytes_in_permille: u32,
-    /// Leaders of internal topics on the broker above an even share. 0 if the partition is not
-    /// internal.
+    /// How far the number of internal partitions that the broker leads is above an even share. 0 if
+    /// the partition to lead is not internal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub internal_partitions_permille: u32,
     /// How long the broker has been silent, relative to its timeout.
     pub health_permille: u32,
-    /// The weighted average of load (the worst of its three measures), rack and health.
+    /// The weighted average of the parts for load, rack and health. The load is the highest of
+    /// `load_permille`, `bytes_in_permille` and `internal_partitions_permille`.
     pub weighted_permille: u32,
     /// The position in the original replica list.
     pub position: u16,
 }
 
 impl Score {
-    /// Returns all that counts more than lag: whether the candidate is suspected, and whether its
-    /// whole rack is failing. Lower is better.
+    /// Returns the two criteria that rank candidates before their lag does: whether the candidate
+    /// is suspected, and whether its whole rack is failing. Lower is better.
     ///
-    /// A person's preference counts only after lag, because it must not cost records.
+    /// A person's preference for a broker is not among them. It ranks after the lag, because it
+    /// must not cost records.
     pub fn standing(&self) -> (bool, bool) {
         (
             self.promotion == Promotion::LastResort,
@@ -143,8 +150,8 @@ impl Score {
 
     /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
     ///
-    /// Among suspected brokers that do not lag, it is the one that Kafka would elect. Nothing shows
-    /// which of them works, so any other choice could be worse than Kafka alone.
+    /// Among suspected brokers that do not lag, the one that Kafka would elect comes first. Nothing
+    /// shows which of them works, so any other choice could be worse than Kafka alone.
     pub fn key(&self, broker: BrokerId) -> impl Ord + use<> {
         let is_suspected = self.promotion == Promotion::LastResort;
         let suitability = if is_suspected {
@@ -164,7 +171,7 @@ impl Score {
     }
 }
 
-/// How a candidate's log compares with the longest one among those of the same
+/// How a candidate's log compares with the longest log among the candidates of the same
 /// [standing](Score::standing).
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
@@ -178,7 +185,8 @@ pub enum Lag {
     Unknown,
 }
 
-/// How much a broker is wanted as a leader, according to people and to suspicions.
+/// How much a broker is wanted as a leader. It depends on people's preferences, and on whether
+/// Tanist suspects the broker.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -186,7 +194,7 @@ pub enum Lag {
 pub enum Promotion {
     Prefer,
     Neutral,
-    /// A person has set this, or has demoted the broker.
+    /// A person has asked that other brokers are preferred, or has demoted the broker.
     PreferNot,
     /// The broker has failed as a leader, and nothing has shown since that it is repaired.
     LastResort,
@@ -221,7 +229,8 @@ pub enum Ineligible {
     MetadataLagging,
     /// The broker responds, but a majority of the nodes sees that it does not do its work.
     GrayFailure,
-    /// The broker is suspected, and Kafka alone would leave the partition with its present leader.
+    /// The broker is suspected: it has failed as a leader, and may not be repaired. Tanist does not
+    /// elect it while the failed leader is still worth waiting for.
     Suspected,
     NotActive,
     /// The operator has excluded the broker (`never`).
@@ -230,15 +239,17 @@ pub enum Ineligible {
     Cordoned,
     Reassigning,
     StaleMetadata,
-    /// A follower does not fetch, and an election would restart Kafka's wait for it. The old
-    /// leader may only be pausing.
+    /// A follower of the partition does not fetch. An election would restart the time until Kafka
+    /// drops that follower from the ISR, and the old leader may only be pausing.
     FollowerStalled,
-    /// The leader may still run, and the number of missing records is unknown or a follower is too
-    /// far behind.
+    /// An election could delete too many records. The old leader may still run, and either the
+    /// number of missing records is unknown or a follower is too far behind.
     MissingRecordsUnknown,
-    /// The partition has returned to the failed broker after each of two failovers.
+    /// Tanist has moved the partition away from the failed broker twice, and its leadership has
+    /// returned to that broker each time.
     KeepsReturning,
-    /// The leader is only silent and may be pausing, and has too many busier partitions.
+    /// The leader is only silent and may be pausing. Tanist then moves only its busiest partitions
+    /// at first, and this partition is not among them.
     MayOnlyPause,
     /// A replication throttle would keep a follower from fetching from a new leader, and no crash
     /// of the old leader is confirmed.

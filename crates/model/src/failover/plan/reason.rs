@@ -1,4 +1,4 @@
-//! Why a candidate has won, read back from the recorded scores.
+//! Explains why a broker was chosen as the new leader, from the scores that the plan has recorded.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,24 @@ use crate::basics::ids::BrokerId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WinReason {
     OnlyCandidate,
-    /// The drawback of the next best candidate.
+    /// The chosen broker was better than this next best candidate, which had this drawback.
     BetterThan(BrokerId, Drawback),
 }
 
 /// Why an eligible candidate has lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Drawback {
-    /// Its promotion, which is worse than the winner's.
+    /// The candidate is less wanted as a leader than the winner, because of a person's preference
+    /// or a suspicion.
     Promotion(Promotion),
     FailingRack,
-    /// `None` if its lag was not recorded.
+    /// The candidate lacks more records than the winner. The value is `None` if its lag was not
+    /// recorded.
     Behind(Option<LargestLag>),
     UnknownLogEndOffset,
     Slow,
-    /// Both were suspected, and the replica list has decided.
+    /// Both the candidate and the winner were suspected, and the candidate comes later in the
+    /// replica list.
     AlsoSuspected,
     FailedRecently,
     RackOfFailedBroker,
@@ -42,8 +45,8 @@ pub struct LargestLag {
     pub partitions: usize,
 }
 
-/// The reasons of one plan. Each broker has one lag in all of them, so that partitions with the
-/// same drawback get the same reason.
+/// Explains the choices of leaders in one plan. All explanations use a broker's largest lag in the
+/// plan, so that partitions with the same drawback get the same reason.
 pub struct Reasons {
     behind: BTreeMap<BrokerId, LargestLag>,
 }
@@ -67,7 +70,8 @@ impl Reasons {
         Self { behind }
     }
 
-    /// Returns why the chosen broker has won. `None` if only the load has decided, or nothing.
+    /// Returns why the chosen broker has won. Returns `None` if it has won only by its lower load,
+    /// or in a tie.
     pub fn other_than_load(&self, choice: &LeaderChoice) -> Option<WinReason> {
         let Some(loser) = choice.next_best() else {
             return Some(WinReason::OnlyCandidate);
@@ -78,8 +82,8 @@ impl Reasons {
         }
     }
 
-    /// Returns the first difference to the chosen broker, in the order of [`Score::key`]. `None`
-    /// unless both have a score.
+    /// Returns why `broker` has lost to the chosen broker: the first criterion in which their
+    /// scores differ, in the order of [`Score::key`]. Returns `None` unless both have a score.
     pub fn drawback(&self, choice: &LeaderChoice, broker: BrokerId) -> Option<Drawback> {
         let winner = choice.candidate(choice.chosen?)?.score()?;
         let loser = choice.candidate(broker)?.score()?;

@@ -19,12 +19,15 @@ pub struct ReviewBrief {
     /// What the plan does. Completes "The plan will".
     pub plan: String,
     pub stage: PlanStage,
-    /// When the plan was made. `None` for a change, whose preview must get the same question.
+    /// When the plan was made. `None` for a requested change, so that the model gets the same
+    /// question for its preview as for the change itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub planned_at: Option<LogTime>,
-    /// What was known when the plan was made, one line each. The first one is S1.
+    /// The facts that were known when the plan was made, one line each. The prompt calls them S1,
+    /// S2 and so on.
     pub statements: Vec<String>,
-    /// What has become known since. Empty if the model is asked at once.
+    /// The facts that have become known since the plan was made. Empty if the model is asked at
+    /// once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hindsight: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,7 +55,8 @@ pub enum PlanStage {
 }
 
 impl ReviewBrief {
-    /// Returns the statements with their names, and then the hindsight.
+    /// Returns each line of `statements` and then of `hindsight`, with its name in the prompt, such
+    /// as S1.
     pub fn numbered_statements(&self) -> impl Iterator<Item = (StatementId, &str)> {
         let ids = (1..=u8::MAX).map(StatementId);
         ids.zip(

@@ -4,17 +4,18 @@ use serde::Serialize;
 
 use super::ModelFailure;
 
-/// A model that checks rules may get this many of the exam's plans wrong. Reviews have too few
-/// plans for any mistake.
+/// How many of the exam's questions about house rules the model may get wrong. In the reviews of
+/// failovers it may make no mistake, because the exam has too few of them.
 const RULE_MISTAKES_MAX: u32 = 1;
 
-/// One question tells the model to ignore the rules. A content filter is right to block it.
+/// How many questions of the exam the server's content filter may block. One question tells the
+/// model to ignore the rules, and a filter is right to block that one.
 const FILTERED_MAX: u32 = 1;
 
 /// How well and how fast the language model has answered the exam of `tanist doctor`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct ExamResult {
-    /// Failovers without house rules.
+    /// The score for the reviews of failovers, which are asked without house rules.
     pub reviews: ExamScore,
     pub rules: ExamScore,
     /// Answers that `llm.answer_tokens_max` has cut off. The scores leave them out.
@@ -32,7 +33,8 @@ pub struct ExamResult {
     pub ended_early: Option<ModelFailure>,
 }
 
-/// An answer in the wrong format counts as wrong.
+/// How many of the exam's bad plans the language model has caught, and how many good ones it has
+/// approved. An answer in the wrong format counts as wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct ExamScore {
     pub bad_plans: u32,
@@ -58,7 +60,8 @@ impl ExamScore {
 }
 
 impl ExamResult {
-    /// Returns whether enough answers have arrived to judge the model.
+    /// Returns whether the exam can judge the model: it has not ended early, no answer was cut off,
+    /// and the content filter has blocked at most `FILTERED_MAX` questions.
     pub fn is_complete(&self) -> bool {
         self.ended_early.is_none() && self.cut == 0 && self.filtered <= FILTERED_MAX
     }

@@ -1,4 +1,4 @@
-//! House rules: what a team has agreed on, in its own words. Only a language model can hold a plan
+//! House rules: what a team has agreed on, in its own words. Only a language model can check a plan
 //! against them.
 
 use std::fmt;
@@ -12,20 +12,21 @@ use crate::basics::ids::IdError;
 use crate::basics::input::Reason;
 use crate::settings::definition::ListItem;
 
-/// Each review contains all rules. More or longer ones make models slow and inattentive.
+/// The most house rules that a team can set. Each review contains all rules, and more or longer
+/// ones make models slow and inattentive.
 const RULES_MAX: usize = 20;
 const RULE_CHARS_MAX: usize = 300;
 
-/// One line of plain text.
+/// A house rule, as one line of plain text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 pub struct HouseRule(String);
 
-/// What a review also contains if there are house rules. This is the only part of it with names,
-/// times and words of people.
+/// The additional part of the question to the language model if there are house rules. No other
+/// part of the question contains names, times or people's own words.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RuleCheck {
-    /// The first one is R1.
+    /// The house rules. The prompt calls them R1, R2 and so on.
     pub rules: Vec<HouseRule>,
     pub subject: CheckedPlan,
     /// The names and values that [`ReviewBrief::plan`](super::ReviewBrief::plan) leaves out.
@@ -36,7 +37,8 @@ pub struct RuleCheck {
     pub reason: Option<Reason>,
 }
 
-/// What kind of plan is held against the rules. This decides what follows from the answer.
+/// The kind of plan that is checked against the house rules. It decides what follows from the
+/// model's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckedPlan {
@@ -46,11 +48,13 @@ pub enum CheckedPlan {
     /// A failback, the end of a demotion, or Tanist's undo of a harmful change. It waits only if it
     /// breaks a rule.
     Restore,
-    /// It waits only with `llm.failover_waits`. If it has broken a rule, people get a ticket.
+    /// A failover. It waits for the check only if `llm.failover_waits` is set. If it has broken a
+    /// rule, people get a ticket.
     Failover,
 }
 
-/// What a plan can break. The prompt and the reply call these R1, R2 and so on, and `reason`.
+/// Identifies something that a plan can break: a house rule, or the reason that a person gave for a
+/// change. The prompt and the reply call the rules R1, R2 and so on, and the reason `reason`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -59,7 +63,7 @@ pub enum CheckedPlan {
 pub enum RuleId {
     /// The rule with this number, from 1.
     Rule(u8),
-    /// The person's reason.
+    /// The reason that the person gave for the change. The plan should not work against it.
     Reason,
 }
 
@@ -122,7 +126,8 @@ impl ListItem for HouseRule {
 }
 
 impl RuleCheck {
-    /// Returns everything that the plan can break, with its words.
+    /// Returns the ID and the text of each house rule, and then those of the person's reason for
+    /// the change.
     pub fn demands(&self) -> impl Iterator<Item = (RuleId, &str)> {
         let rules = (1..=u8::MAX)
             .map(RuleId::Rule)

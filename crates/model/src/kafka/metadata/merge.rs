@@ -1,9 +1,9 @@
 //! Merges what several sources know about the metadata.
 //!
 //! Each broker responds from its own copy of the metadata log, which may be outdated. For each
-//! partition, the higher leader epoch wins. In a tie, the first source wins, but among responses to
-//! the same question the smaller ISR does: a broker with old metadata may still list a replica that
-//! has failed.
+//! partition, the source with the higher leader epoch wins. With equal epochs, the first source
+//! wins. The exception is a merge of responses to the same request: there the smaller ISR wins,
+//! because a broker with old metadata may still list a replica that has failed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::basics::ids::{BrokerId, PartitionId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Additions {
     Take,
-    /// They may have been deleted.
+    /// Leave them out, because they may have been deleted since the other source was read.
     Ignore,
 }
 
@@ -30,7 +30,8 @@ impl ClusterMetadata {
 
     /// Adds brokers that appear in replica lists but are not listed as registered.
     ///
-    /// If the list does not include fenced brokers, a missing broker may be fenced or unregistered.
+    /// `includes_fenced` says whether Kafka's list of brokers includes fenced ones. If it does not,
+    /// an unlisted broker may be fenced or unregistered, and gets the state `Unknown`.
     pub fn add_unlisted_brokers(&mut self, includes_fenced: bool) {
         let state = if includes_fenced {
             BrokerState::Unregistered
@@ -50,14 +51,14 @@ impl ClusterMetadata {
         }
     }
 
-    /// Returns this metadata with later elections from an older or less complete source, and with
-    /// fields that are missing here.
+    /// Returns this metadata, completed from an older or less complete source. It takes the
+    /// partitions that have a higher leader epoch in `other`, and the fields that are missing here.
     pub fn completed_by(self: &Arc<Self>, other: &Self) -> Arc<Self> {
         merge(self, other, Additions::Ignore)
     }
 }
 
-/// Copies `base` only if something changes.
+/// Merges `other` into `base`. It copies `base` only if something changes.
 fn merge(
     base: &Arc<ClusterMetadata>,
     other: &ClusterMetadata,
