@@ -1,9 +1,9 @@
 //! Follows the consumer groups from one reading to the next, and reports how far each one is behind
 //! and why.
 //!
-//! Lag in time needs no permission to read records. Tanist remembers when the end of each log
-//! passed which offset. For the time before it began to watch, it asks Kafka which offsets belong
-//! to some points in time.
+//! Tanist measures a group's lag in time without the permission to read records. It remembers when
+//! the end of each log passed which offset. For the time before it began to watch, it asks Kafka
+//! for the offsets at some points in time.
 //!
 //! All times here are wall-clock times, because Kafka's records have those. No decision depends on
 //! them.
@@ -39,26 +39,28 @@ use tanist_model::kafka::metadata::{ClusterMetadata, OFFSETS_TOPIC, TRANSACTIONS
 use tanist_model::settings::broker::AUTHORIZER;
 use unread::{Transactions, UnreadEvidence};
 
-/// After a longer gap between two readings, or a jump of the clock, the earlier ones say nothing
-/// about now.
+/// The longest time between two readings of the groups. After a longer time, or if the clock jumps
+/// back, the monitor forgets all earlier readings, because they no longer describe the groups.
 const GAP_MAX: Duration = Duration::from_mins(10);
 
-/// One reading searches the past of at most this many partitions, because the brokers may have to
-/// read from their disks.
+/// One reading looks up the age of old unread records in at most this many partitions. For such a
+/// lookup, the broker may have to read from its disk.
 const SEARCHES_MAX: usize = 500;
 
-/// While leaders or coordinators move, one reading can lack a partition or a group. So only this
-/// many in a row count.
+/// A partition or a group is regarded as missing once this many readings in a row have lacked it. A
+/// single reading can lack one while leaders or coordinators move.
 const MISSES_MIN: u8 = 2;
 
 /// A group without members, or a topic that none of them reads, is probably no longer used after
 /// this time.
 const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 
+/// How long Tanist reports that a group's committed offset has jumped, for example after a reset.
 /// People who come to work in the morning should still learn of a jump in the night.
 const JUMPS_KEPT_FOR: Duration = Duration::from_hours(24);
 
-/// Jumps in the partitions of a topic count as one if they follow each other within this time.
+/// Jumps of a group's committed offsets in the partitions of one topic are reported as one jump if
+/// they follow each other within this time.
 const SAME_JUMP_WITHIN: Duration = Duration::from_mins(5);
 
 /// What the brokers have said about all groups. The commits were read before the logs, so no lag is
@@ -73,7 +75,8 @@ pub struct GroupsReading {
     pub denied: usize,
     /// The brokers that have not listed their groups.
     pub silent_brokers: BTreeSet<BrokerId>,
-    /// Lacks the partitions whose leader did not respond.
+    /// The readable offsets of each partition. A partition is missing if its leader did not
+    /// respond.
     pub logs: BTreeMap<PartitionId, LogRange>,
 }
 
@@ -84,8 +87,8 @@ pub struct DescribedGroup {
     pub state: GroupState,
     /// Each member with its partitions. `None` if Tanist does not know the group's protocol.
     pub members: Option<Vec<(Member, Vec<PartitionId>)>>,
-    /// Whether its consumers subscribe to whole topics. Others assign partitions themselves, and
-    /// are never members.
+    /// Whether the group's consumers subscribe to whole topics. If not, they assign partitions to
+    /// themselves, and Kafka never lists them as members.
     pub subscribes: bool,
     pub commits: BTreeMap<PartitionId, Commit>,
 }
@@ -103,18 +106,18 @@ pub struct Commit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRange {
     pub start: Offset,
-    /// Where the oldest open transaction begins, or else the end.
+    /// The last stable offset: where the oldest open transaction begins, or `end` if none is open.
     pub last_stable: Offset,
     /// The high watermark.
     pub end: Offset,
 }
 
-/// For each partition, a time in milliseconds since 1970 UTC. Kafka is to name the first record
-/// from then on.
+/// Offset lookups to send to Kafka: for each partition, a time in milliseconds since 1970 UTC.
+/// Kafka responds with the first record at or after that time.
 pub type TimeQuestions = BTreeMap<PartitionId, u64>;
 
-/// The offset and the time of that record, or `None` if there is none. Partitions without a
-/// response are missing.
+/// Kafka's responses to `TimeQuestions`: the offset and the timestamp of the first record at or
+/// after the requested time, or `None` if there is none. Partitions without a response are missing.
 pub type TimeResponses = BTreeMap<PartitionId, Option<(Offset, u64)>>;
 
 /// What the node knows about the cluster apart from the groups.
@@ -146,7 +149,8 @@ impl DescribedGroup {
 
 impl GroupContext {
     fn transactions(&self) -> Transactions {
-        // Kafka hides both topics from users that may not describe them.
+        // A missing `__transaction_state` proves that transactions are unused only if Tanist can
+        // see `__consumer_offsets`. Kafka hides both topics from users that may not describe them.
         let exists = |name| {
             self.metadata
                 .topics
@@ -174,17 +178,20 @@ impl Monitor {
     }
 }
 
-/// Pass each reading to [`Self::note_logs`], then Kafka's responses to [`Self::note_past`] while
-/// that has questions, and then the reading to [`Self::report`].
+/// Follows the lag of all consumer groups from one reading to the next.
+///
+/// Pass each reading to [`Self::note_logs`], which returns offset lookups for Kafka. Pass Kafka's
+/// responses to [`Self::note_past`] until it returns no more lookups. Then pass the reading to
+/// [`Self::report`].
 #[derive(Debug, Default)]
 pub struct GroupMonitor {
     now: Timestamp,
     groups: BTreeMap<String, Group>,
     logs: BTreeMap<PartitionId, LeaderLog>,
-    /// The offsets whose times are being searched.
+    /// For each partition, the unread offset whose age Tanist is now looking up in Kafka.
     searches: BTreeMap<PartitionId, Offset>,
-    /// The partitions whose search has had a response, but has not found the time yet. No second
-    /// search begins for them.
+    /// The partitions for which Kafka has responded to a lookup, but the age of the oldest unread
+    /// record is still unknown. Tanist does not begin a second search for that age.
     already_searched: BTreeSet<PartitionId>,
     pings: Pings,
     transactions: Transactions,
@@ -202,10 +209,11 @@ struct Group {
     misses: u8,
     /// The last reading at which no partition was behind.
     kept_up_at: Timestamp,
-    /// How many readings have shown new commits since it last had members. Its consumers then
-    /// assign partitions themselves.
+    /// How many readings have shown new commits since the group last had members. Such commits show
+    /// that its consumers assign partitions to themselves.
     commits_without_members: u8,
-    /// The newest jump of each kind in each topic: its records, and when it last grew.
+    /// The newest jump of the committed offsets, for each topic and kind of jump: how many records
+    /// it spans, and when that number last grew.
     jumps: BTreeMap<(TopicId, JumpKind), (u64, Timestamp)>,
 }
 
@@ -218,8 +226,8 @@ struct Uncommitted {
 }
 
 impl GroupMonitor {
-    /// Notes where the logs end. Returns what to ask Kafka about the past of those with older
-    /// unread records.
+    /// Notes where the logs end. Returns the offset lookups to send to Kafka, for the partitions
+    /// whose oldest unread record is older than anything that Tanist has seen of the log.
     pub fn note_logs(&mut self, reading: &GroupsReading, context: &GroupContext) -> TimeQuestions {
         let now = timestamp(reading.wall_ms);
         if now < self.now || now.since(self.now) > GAP_MAX {
@@ -265,7 +273,7 @@ impl GroupMonitor {
         self.questions()
     }
 
-    /// Notes the responses to the last questions, and returns the next ones.
+    /// Notes Kafka's responses to the last offset lookups, and returns the next lookups.
     pub fn note_past(&mut self, responses: &TimeResponses) -> TimeQuestions {
         let Self {
             now,
@@ -406,8 +414,9 @@ impl Group {
             .for_each(|(id, position)| position.owner = owners.get(id).copied());
         let mut partitions = found.partitions(metadata);
 
-        // If the only consumer of a topic ends before its first commit, Kafka no longer shows that
-        // the group reads it.
+        // Keep the partitions that had no commit and may have records. If the only consumer of a
+        // topic stops before its first commit, Kafka no longer shows that the group reads the
+        // topic.
         let with_records = self
             .uncommitted
             .iter()
@@ -454,8 +463,9 @@ impl Group {
                 .entry(*id)
                 .or_insert_with(|| Position::new(*commit, now));
 
-            // A consumer can have run between two readings, so the commit itself must look like
-            // that of a tool.
+            // Decide whether a tool has set the offset. An empty group does not prove that, because
+            // a consumer can have run between two readings. So the commit must also lack the leader
+            // epoch, as those of tools do.
             let is_set = was_empty && position.commit.has_epoch && !commit.has_epoch;
             for (kind, records) in position.jumps_to(
                 commit.offset,
@@ -482,8 +492,8 @@ impl Group {
         self.tolerance = Tolerance::of(self.positions.values());
     }
 
-    /// Decides which partitions count, and which are behind. While Kafka does not serve the group,
-    /// its delay is excused.
+    /// Decides which partitions the group still reads, and in which of them it is behind. Time in
+    /// which Kafka does not serve the group is not blamed on its consumers.
     fn judge(&mut self, is_missing: bool, coordinator: CoordinatorState, now: Timestamp) {
         let is_recent = |at: Timestamp| now.since(at) < ABANDONED_AFTER;
         let mut positions = std::mem::take(&mut self.positions);
@@ -539,7 +549,8 @@ impl Group {
 }
 
 impl Uncommitted {
-    /// Only an empty log shows that nothing waits.
+    /// Returns whether the group's lag in this partition is known. Without a commit, it is known
+    /// only if the log is empty.
     fn is_known(self) -> bool {
         self.range.is_some_and(|range| range.end <= range.start)
     }
@@ -554,7 +565,8 @@ impl LogRange {
 
     /// Returns how many records Kafka has deleted before a group with this commit has read them.
     fn deleted_after(self, committed: Offset) -> u64 {
-        // A single offset may be the marker of a transaction.
+        // Ignore a single deleted offset, because it may have been a transaction marker and no
+        // record.
         Some(self.start.0.saturating_sub(committed.0))
             .filter(|deleted| *deleted > 1)
             .unwrap_or(0)

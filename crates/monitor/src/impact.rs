@@ -16,8 +16,8 @@ use tanist_observe::partition_health::{Blame, FreshFailures, UnhealthyPartition}
 use tanist_observe::readings::Readings;
 use tanist_observe::tight_throttles::throttle_in_outage;
 
-/// A broker that is merely slow fails and recovers several times a minute. So a failure counts as
-/// over only after this time.
+/// For this long after clients last noticed a failure, the status says that the cluster has only
+/// just recovered. A broker that is merely slow fails and recovers several times a minute.
 const CALM_AFTER: Duration = Duration::from_secs(30);
 
 /// Kafka notices within this time that a broker or a follower has failed. Clients notice it at
@@ -28,12 +28,14 @@ const KAFKA_NOTICES_WITHIN: Duration = Duration::from_secs(60);
 /// offsets of the followers.
 #[derive(Debug, Default)]
 pub(super) struct StoppedPartitions {
-    /// `None` if a partition had stopped before this node read anything.
+    /// Since when each partition has not accepted writes. `None` if it had stopped before this node
+    /// read anything.
     since: BTreeMap<PartitionId, Option<Timestamp>>,
     checked: Option<Arc<ClusterMetadata>>,
-    /// The partitions whose writes waited then, although Kafka's metadata was in order.
+    /// The partitions whose `acks=all` writes waited for a follower at the last check, although
+    /// Kafka's metadata showed no problem.
     waiting: BTreeSet<PartitionId>,
-    /// When this node last knew that clients notice a failure.
+    /// The last time at which this node saw a failure that affects clients.
     noticed_at: Option<Timestamp>,
 }
 
@@ -76,9 +78,9 @@ impl StoppedPartitions {
 }
 
 impl Monitor {
-    /// Adds to the controller's status what clients feel, and what they would feel next.
-    /// `trio_leaders_impacts` are those of the trio leader, which alone knows whether followers
-    /// still fetch.
+    /// Adds two things to the controller's status: the failures that affect clients now, and the
+    /// partitions that one more failure would stop. `trio_leaders_impacts` replaces this node's own
+    /// list of failures, because only the trio leader knows whether followers still fetch.
     pub fn complete_status(
         &mut self,
         status: &mut StatusView,
@@ -116,8 +118,8 @@ impl Monitor {
         at_risk
     }
 
-    /// Returns what clients feel now, the worst first. `status` says which brokers do not respond,
-    /// and since when.
+    /// Returns the failures that affect clients now, the worst first. `status` says which brokers
+    /// do not respond, and since when.
     pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
         let Some(metadata) = self.readings.metadata() else {
             return Vec::new();
@@ -187,9 +189,11 @@ impl Monitor {
                         since_wall_ms,
                     });
 
-            // `None` is earlier than any time.
+            // Keep the earliest time. `None` means before this node started, and `min` sorts it
+            // first.
             impact.since_wall_ms = impact.since_wall_ms.min(since_wall_ms);
-            // If the same followers fetch from no leader, the leaders are not the reason.
+            // Name the leader too, unless a follower is known to be at fault because it fetches
+            // from no leader at all.
             if impact.followers.is_disjoint(&failures.culprits.followers) {
                 impact.leaders.extend(
                     metadata
@@ -206,7 +210,8 @@ impl Monitor {
             *impact.topics.entry(name).or_default() += 1;
         }
 
-        // The recorded beginning counts, unless these partitions have stopped clearly later.
+        // Use the start of the outage from the audit log, unless this node saw these partitions
+        // stop clearly later.
         for ((_, blame), impact) in &mut impacts {
             let mut blamed = &blame.down | &blame.followers;
             blamed.extend(blame.leader);
@@ -230,7 +235,8 @@ impl Monitor {
         down: &BTreeSet<BrokerId>,
         failed_since: &BTreeMap<BrokerId, Timestamp>,
     ) -> Option<Timestamp> {
-        // The last failure has stopped it. The ones before left enough replicas.
+        // The latest broker failure has stopped the partition. The earlier failures left it enough
+        // replicas.
         let failed = down
             .iter()
             .filter_map(|broker| failed_since.get(broker))
@@ -264,7 +270,7 @@ fn trouble_time(broker: &BrokerView, status: &StatusView) -> Option<Duration> {
     }
 }
 
-/// Returns the trouble that all these brokers have. If they differ, they count as down.
+/// Returns the kind of trouble that all of `brokers` have, or `Down` if they have different kinds.
 fn shared_trouble(brokers: &BTreeSet<BrokerId>, failures: &FreshFailures) -> BrokerTrouble {
     let troubles = brokers
         .iter()
@@ -299,8 +305,9 @@ mod tests {
         Timestamp(1_000_000 * seconds)
     }
 
-    /// Reads one version of the metadata after the other, 10 s apart. Asks 5 s after the last one,
-    /// with brokers that have been silent for some seconds.
+    /// Passes the versions of the metadata to a monitor, 10 s apart, and returns the impacts 5 s
+    /// after the last one. `silent` lists brokers with the seconds for which they have not
+    /// responded.
     fn impacts(metadata_views: &[&str], silent: &[(i32, u64)]) -> Vec<String> {
         let mut monitor = Monitor::default();
         let mut now = at(0);
@@ -333,7 +340,8 @@ mod tests {
         let refused = "4 partitions of t1 refuse writes with acks=all since 02:46:42 UTC, \
             because b2 is down. Start b2.";
 
-        // Kafka needs some seconds to notice it.
+        // The metadata still looks healthy, because Kafka needs some seconds to notice a silent
+        // broker.
         assert_eq!(impacts(&[healthy], &[(2, 3)]), [refused]);
         assert_eq!(
             impacts(

@@ -15,14 +15,16 @@ use tanist_model::failover::observation::OffsetsReading;
 use tanist_model::kafka::metadata::Partition;
 use tanist_observe::readings::Readings;
 
-/// The most positions that are kept for one partition. Only partitions with a lagging follower need
-/// more than two.
+/// The most past log end offsets that are kept for one partition. Only partitions with a lagging
+/// follower need more than two.
 const POSITIONS_MAX: usize = 12;
 
-/// A search of the past looks this far back first. Brokers have such recent records in memory.
+/// To find out when an offset was written, Tanist first asks Kafka for the offset at this long ago.
+/// Brokers have such recent records in memory.
 const FIRST_LOOK_BACK: Duration = Duration::from_mins(1);
 
-/// A search of the past ends when it knows a time to within this, or to within a tenth of its age.
+/// Tanist stops asking Kafka when an offset was written once it knows the time to within this
+/// duration, or to within a tenth of the offset's age.
 const SEARCH_PRECISION: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -113,8 +115,8 @@ impl LeaderLog {
         }
     }
 
-    /// Drops the position whose neighbours are closest, compared with its age. So old positions are
-    /// further apart.
+    /// Drops one remembered log end offset: the one whose neighbours are closest in time, relative
+    /// to its age. So the remaining ones are further apart the older they are.
     fn drop_least_useful(&mut self, now: Timestamp) {
         let gap = |window: &[LogPosition]| match window {
             [before, position, after] => {
@@ -129,8 +131,8 @@ impl LeaderLog {
         }
     }
 
-    /// Forgets positions that no follower needs. Two are always kept, because a follower may be
-    /// asked before its leader.
+    /// Forgets the past log end offsets that are not needed to calculate the lag at the offset
+    /// `slowest`. Two are always kept, because a follower may be read before its leader.
     pub(super) fn forget_before(&mut self, slowest: Offset) {
         let unneeded = self
             .0
@@ -145,8 +147,8 @@ impl LeaderLog {
         self.0.first().is_some_and(|first| first.offset <= offset)
     }
 
-    /// Estimates when the record at `offset` was written. `None` if that was before the first
-    /// position or is still to come.
+    /// Estimates when the record at `offset` was written. Returns `None` if `offset` is below the
+    /// oldest remembered log end offset, or if the log has not passed it yet.
     pub(super) fn time_of(&self, offset: Offset) -> Option<Timestamp> {
         let passed = self.0.partition_point(|position| position.offset <= offset);
         Some(time_at(
@@ -156,8 +158,8 @@ impl LeaderLog {
         ))
     }
 
-    /// Returns the time about which to ask Kafka next, to find out when the log passed `offset`.
-    /// `None` if that is known.
+    /// Returns the timestamp for the next offset lookup in Kafka, in the search for when the log
+    /// passed `offset`. Returns `None` if that time is known precisely enough.
     pub(super) fn time_to_look_up(&self, offset: Offset, now: Timestamp) -> Option<Timestamp> {
         let passed = self.0.partition_point(|position| position.offset <= offset);
         let age_min = now.since(self.0.get(passed)?.first_at);
@@ -170,7 +172,8 @@ impl LeaderLog {
         };
 
         let age_max = now.since(before.last_at);
-        // The geometric mean finds an age of minutes as quickly as one of days.
+        // Bisect the possible ages at their geometric mean, which finds an age of minutes as
+        // quickly as one of days.
         let age_ms = (age_max.as_millis() * age_min.max(SEARCH_PRECISION).as_millis()).isqrt();
         let is_precise = age_max.saturating_sub(age_min) <= SEARCH_PRECISION.max(age_min / 10);
         (!is_precise).then(|| {
@@ -180,8 +183,9 @@ impl LeaderLog {
         })
     }
 
-    /// Notes the first record from the time that [`Self::time_to_look_up`] returns, if there is
-    /// one. Returns whether the search can go on.
+    /// Notes Kafka's response to the lookup of [`Self::time_to_look_up`]. `record` is the first
+    /// record at or after the requested time, if there is one. Returns whether the search can go
+    /// on.
     pub(super) fn note_past(
         &mut self,
         offset: Offset,
@@ -201,7 +205,8 @@ impl LeaderLog {
             None if at == Timestamp(0) => return false,
             // This is the oldest record. Compaction may have removed the offsets before it.
             Some((found, written_at)) if at == Timestamp(0) => (found.min(offset), written_at),
-            // Producers set the timestamps, so they may contradict what is known.
+            // Limit the offset to the next known one. Producers set the timestamps, so Kafka's
+            // response may contradict the log end offsets that Tanist has seen.
             Some((found, written_at)) => (found.min(after.offset), written_at),
             None => (after.offset, at),
         };
@@ -246,8 +251,8 @@ impl LeaderLog {
             passed.checked_sub(1).and_then(|last| known.get(last)),
             known.get(passed),
         ) {
-            // The leader has moved on since the reading before the last one, but it is not known
-            // when.
+            // The leader's log passed `offset` at an unknown time before its newest end was first
+            // read. Take the time of that reading, which gives the smallest lag.
             (Some(_), Some(next)) if next.offset == newest.offset => next.first_at,
             (Some(last), Some(next)) => time_at(offset, *last, *next),
             // The follower is further behind than anything that is known about the leader.

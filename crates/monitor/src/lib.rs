@@ -60,7 +60,7 @@ pub struct Monitor {
     changes: ChangeCounts,
     response_times: BTreeMap<BrokerId, DurationCounts>,
     failover_times: BTreeMap<FailoverPhase, DurationCounts>,
-    /// Of the open incidents.
+    /// What each open incident has cost clients so far.
     costs: BTreeMap<IncidentId, CostMeter>,
     /// The plan that now moves leadership away from a failed broker.
     failover: Option<PlanDigest>,
@@ -146,7 +146,7 @@ impl Monitor {
     }
 }
 
-/// A monitor that several tasks ask.
+/// A `Monitor` behind a lock, so that several tasks can use it.
 #[derive(Debug, Clone, Default)]
 pub struct SharedMonitor(Arc<Mutex<Monitor>>);
 

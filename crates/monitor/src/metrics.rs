@@ -18,11 +18,12 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::per_replica::PerReplica;
 use tanist_observe::partition_health::FreshFailures;
 
-/// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep
-/// an alert alive that the other nodes no longer confirm.
+/// The metrics leave out metadata that is older than this. Otherwise a node that has lost its
+/// connection to Kafka could keep an alert alive that the other nodes no longer confirm.
 pub(super) const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// The active controller is asked several times a second. Electing a new one takes Kafka up to 3 s.
+/// The metrics report the active controller as unreachable when it has not responded for this long.
+/// Tanist asks it several times a second, and Kafka needs up to 3 s to elect a new one.
 const CONTROLLER_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The values about Kafka that `/metrics` shows.
@@ -33,15 +34,18 @@ pub struct ClusterMetrics {
     pub changes: ChangeCounts,
     pub response_times: BTreeMap<BrokerId, DurationCounts>,
     pub failover_times: BTreeMap<FailoverPhase, DurationCounts>,
-    /// For how long any partition has taken no writes, according to the audit records.
+    /// The total time during which at least one partition accepted no writes, according to the
+    /// audit records.
     pub write_outages: Duration,
     /// Time since the metadata was last confirmed, or since this node started.
     pub metadata_age: Duration,
-    /// The same for a reading of all leaders and ISRs.
+    /// Time since the leaders and ISRs of all partitions were last read, or since this node
+    /// started.
     pub partitions_age: Duration,
     /// Whether Kafka's controller responds through a broker. `None` if this node cannot tell.
     pub reaches_controller: Option<bool>,
-    /// Controllers that do not follow the active one. `None` if that one does not respond.
+    /// The number of controllers that do not follow the active controller. `None` if the active
+    /// controller does not respond.
     pub controllers_behind: Option<usize>,
 }
 
@@ -49,7 +53,8 @@ pub struct ClusterMetrics {
 #[derive(Debug, Clone, Default)]
 pub struct ReplicationMetrics {
     pub partitions: PartitionCounts,
-    /// Partitions with several replicas that are all in one of several racks.
+    /// The number of replicated partitions that have all their replicas in the same rack, although
+    /// the cluster has several racks.
     pub in_one_rack: u32,
     pub off_preferred_leader: u32,
     /// Partitions with fewer replicas than `risks.replicas_min`.
@@ -62,7 +67,7 @@ pub struct ReplicationMetrics {
     pub log_dirs: Vec<(BrokerId, LogDirState)>,
 }
 
-/// What the metrics of single topics need.
+/// The readings from which the per-topic metrics are calculated.
 #[derive(Debug)]
 pub struct TopicMetrics {
     pub metadata: Arc<ClusterMetadata>,
@@ -70,7 +75,8 @@ pub struct TopicMetrics {
 }
 
 impl Monitor {
-    /// Log end offsets that are older than `log_end_offset_age_max` do not count for lags.
+    /// Returns the current values for `/metrics`. The lags ignore log end offsets that are older
+    /// than `log_end_offset_age_max`.
     pub fn metrics(
         &self,
         now: Timestamp,
@@ -165,10 +171,11 @@ impl Monitor {
             .len()
             > 1;
 
-        // These metrics count what Kafka's own ones count.
+        // Judge the partitions by the metadata alone, so that these counts agree with Kafka's own
+        // metrics.
         let metadata_only = FreshFailures::default();
         for row @ (_, partition, _) in metadata.partitions_with_topics() {
-            // The metrics page shows the lag of each broker instead of the number of lagging
+            // Pass no lag: `/metrics` shows the lag of each broker, and does not count lagging
             // partitions.
             metrics.partitions.add(
                 &problems(metadata, row, &metadata_only, Lag::default()),
@@ -210,7 +217,9 @@ impl Monitor {
             .collect()
     }
 
-    /// The brokers respond to metadata requests even if the controllers have lost their majority.
+    /// Returns whether the active controller responds, or `None` if this node cannot tell. Fresh
+    /// metadata does not prove that, because brokers serve metadata even if the controllers have
+    /// lost their majority.
     fn reaches_controller(&self, now: Timestamp) -> Option<bool> {
         let recent = |at: Timestamp| now.since(at) <= CONTROLLER_AGE_MAX;
         if self.readings.controller.is_some_and(|(_, at)| recent(at)) {

@@ -1,4 +1,5 @@
-//! Decides what a rolling restart does next: who is next, and whether its command may run now.
+//! Decides what a rolling restart does next: which brokers or controller to restart, and whether
+//! their restart command may run now.
 //!
 //! The whole cluster must be healthy first. Then [`Monitor::restart_check`] judges each broker, as
 //! it does for scripts.
@@ -126,7 +127,8 @@ impl Monitor {
             return Some(RestartNext::WaitForChange(Box::new(change.clone())));
         }
 
-        // Otherwise, the last brokers would lead all partitions.
+        // Wait until each restarted broker has been promoted, so that it can lead partitions again.
+        // Without that wait, the brokers that are restarted last would lead all partitions.
         let awaits_promotion = |broker: &BrokerId| {
             let until = status
                 .demotions
@@ -144,8 +146,8 @@ impl Monitor {
             .map(RestartNext::WaitForPromotion)
     }
 
-    /// Returns the next step in a healthy cluster. The checks run twice: before the leaders move,
-    /// and before the commands.
+    /// Returns the restart's next step in a healthy cluster. Each broker is checked twice: before
+    /// its leadership is moved away, and again before its restart command runs.
     fn next_step(
         &self,
         restart: &Restart,
@@ -201,8 +203,9 @@ impl Monitor {
         })
     }
 
-    /// Returns one controller, or brokers that share no partition. Controllers come last, and the
-    /// active one at the end, so that Kafka elects a new one only once.
+    /// Returns the processes to restart next: one controller, or brokers that share no partition.
+    /// Controllers come after the brokers. The active controller is the very last, so that Kafka
+    /// elects a new one only once.
     fn next_processes(
         &self,
         restart: &Restart,
@@ -219,8 +222,8 @@ impl Monitor {
                 .is_some_and(|(id, _)| id.0 == process.id())
         };
 
-        // If the restart has to stop at a broker, it should do so before any other one was
-        // restarted.
+        // Put the brokers first whose restart would interrupt clients. The rolling restart stops at
+        // such a broker, and should do so before it has restarted any other.
         let indispensable: BTreeSet<BrokerId> = match restart.options.interruption {
             Interruption::Forbidden => {
                 let rows = metadata.partitions_with_topics();

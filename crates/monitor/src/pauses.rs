@@ -10,27 +10,31 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::settings::mode::Mode;
 
-/// After a longer time, the broker had failed.
+/// A broker that stays fenced or out of an ISR for longer than this has failed. That is not counted
+/// as a pause that a longer timeout should cover.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Fewer pauses can have had a cause that has passed.
+/// Tanist advises a longer timeout only after this many pauses. Fewer can come from a temporary
+/// cause.
 const PAUSES_MIN: u32 = 3;
 
-/// The brokers that Kafka took out of service, and that continued without a restart.
+/// The pauses of brokers: times when Kafka fenced a broker or removed it from an ISR, and the
+/// broker then came back without a restart.
 #[derive(Debug, Default)]
 pub struct PauseHistory {
     fenced: Pauses,
     out_of_sync: Pauses,
 }
 
-/// The pauses that were too long for one timeout.
+/// The pauses of brokers that exceeded one particular timeout of Kafka.
 #[derive(Debug, Default)]
 struct Pauses {
-    /// When the present pause of a broker became too long, in milliseconds since 1970.
+    /// For each broker that is pausing now, when Kafka's timeout expired, in milliseconds since
+    /// 1970.
     since_wall_ms: BTreeMap<BrokerId, u64>,
     brokers: BTreeSet<BrokerId>,
     count: u32,
-    /// How long after the timeout a broker continued at the latest.
+    /// The longest time by which a pause exceeded the timeout.
     longest: Duration,
 }
 
@@ -55,7 +59,8 @@ impl Pauses {
             ..
         } = self;
 
-        // Tanist compares the cluster every second.
+        // Add a margin, because the pauses are measured from metadata that Tanist compares only
+        // once a second.
         let raise_by = Duration::from_secs(longest.as_secs().saturating_add(2));
         let problem = Problem::ShortTimeout {
             timeout,
@@ -74,7 +79,7 @@ impl PauseHistory {
     pub fn note(&mut self, event: &ClusterEvent) {
         let wall_ms = event.wall_ms;
         match &event.change {
-            // This node does not know what happened before.
+            // This node has just started, and may have missed the end of the open pauses.
             ClusterChange::Started { .. } => {
                 self.fenced.since_wall_ms.clear();
                 self.out_of_sync.since_wall_ms.clear();
@@ -95,7 +100,8 @@ impl PauseHistory {
                 self.fenced.end(*broker, wall_ms);
             }
             ClusterChange::Broker { broker, .. } => self.forget(*broker),
-            // Fencing also removes a broker from each ISR.
+            // Ignore a fenced broker here: it leaves every ISR because of the fencing, and not
+            // because it lags.
             ClusterChange::LeftIsr { broker, .. }
                 if !self.fenced.since_wall_ms.contains_key(broker) =>
             {
@@ -105,7 +111,7 @@ impl PauseHistory {
                     .or_insert(wall_ms);
             }
             ClusterChange::JoinedIsr { broker, .. } => self.out_of_sync.end(*broker, wall_ms),
-            // Replicas that are moved leave and join an ISR too.
+            // A reassignment also makes replicas leave and join an ISR, which is not a pause.
             ClusterChange::ReplicasAdded { broker, .. }
             | ClusterChange::ReplicasRemoved { broker, .. } => {
                 self.out_of_sync.since_wall_ms.remove(broker);
@@ -119,8 +125,9 @@ impl PauseHistory {
         self.out_of_sync.since_wall_ms.remove(&broker);
     }
 
-    /// Advises longer timeouts. In mode `auto`, Tanist itself takes silent brokers out of the ISR,
-    /// which says nothing about Kafka's timeout.
+    /// Returns advice to raise the timeouts that brokers have repeatedly exceeded. In mode `auto`,
+    /// there is none about `replica.lag.time.max.ms`: Tanist itself then takes silent brokers out
+    /// of the ISR, so a shrinking ISR does not show that this timeout expired.
     pub fn advice(self, mode: Mode) -> Vec<Advice> {
         let replica_lag = if mode == Mode::Auto {
             None

@@ -11,7 +11,8 @@ use tanist_observe::readings::Readings;
 #[derive(Debug, Default)]
 pub(super) struct Reassignments(BTreeMap<PartitionId, (ReplicationProgress, Timestamp)>);
 
-/// As long as this stays the same, nothing is replicated.
+/// The state of a partition that is being reassigned. While it does not change, the reassignment
+/// makes no progress.
 #[derive(Debug, PartialEq, Eq)]
 struct ReplicationProgress {
     replicas: Vec<BrokerId>,

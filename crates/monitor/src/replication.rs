@@ -47,14 +47,14 @@ struct PartitionRow<'a> {
 /// Calculates lags at one moment.
 pub(super) struct LagReader<'a> {
     monitor: &'a Monitor,
-    /// Older log end offsets do not count.
+    /// Log end offsets that were read before this time are ignored.
     oldest: Timestamp,
 }
 
 impl Monitor {
-    /// Returns all brokers with their replicas. `observed` is how the nodes see them: they notice
-    /// failures earlier than Kafka. Log end offsets that are older than `log_end_offset_age_max` do
-    /// not count.
+    /// Returns all brokers with their replicas. `observed` is the view of Tanist's nodes, which
+    /// notice a failure earlier than Kafka. Log end offsets that are older than
+    /// `log_end_offset_age_max` are ignored.
     pub fn brokers(
         &self,
         observed: &[BrokerView],
@@ -127,7 +127,8 @@ impl Monitor {
         })
     }
 
-    /// Lists partitions. Log end offsets that are older than `log_end_offset_age_max` do not count.
+    /// Lists the partitions that match `query`. The lags ignore log end offsets that are older than
+    /// `log_end_offset_age_max`.
     pub fn partitions(
         &self,
         query: &PartitionQuery,
@@ -249,8 +250,8 @@ impl Monitor {
     }
 }
 
-/// Returns the topics whose name contains a text, in upper or lower case. If the text ends like
-/// `-7`, it can also mean this partition, whose number is returned with its topic.
+/// Returns the topics whose name contains `text`, ignoring case. A text such as `orders-7` can also
+/// name one partition. The partition's number is then returned with its topic.
 fn search(text: &str, metadata: &ClusterMetadata) -> BTreeMap<TopicId, Option<i32>> {
     let text = text.to_ascii_lowercase();
     let names: Vec<(TopicId, String)> = metadata
@@ -265,8 +266,10 @@ fn search(text: &str, metadata: &ClusterMetadata) -> BTreeMap<TopicId, Option<i3
         .collect();
 
     if let Ok(NamedPartition { topic, number }) = text.parse() {
-        // A part of a name counts only if nothing else fits, because `logs-1` should not find
-        // partition 1 of `logs-2`.
+        // The text may name a partition: `logs-1` is partition 1 of `logs`. If no topic has matched
+        // so far and none is called `logs`, accept any topic whose name contains `logs`. Otherwise
+        // require the exact name, so that a search for `logs-1` does not also return partition 1 of
+        // the topic `logs-2`.
         let is_exact = !found.is_empty() || names.iter().any(|(_, name)| *name == topic);
         for (id, _) in names.iter().filter(|(_, name)| {
             if is_exact {
@@ -301,7 +304,8 @@ fn has_replicas_as(partition: &Partition, filter: &PartitionFilter) -> bool {
         && (partition.reassigning || !filter.reassigning)
 }
 
-/// Returns the worst partitions, and counts all.
+/// Returns up to `limit` partitions, those with the worst problems first. The counts in the answer
+/// cover all `rows`.
 fn worst<'a>(
     rows: impl Iterator<Item = PartitionRow<'a>>,
     wanted: Option<PartitionProblem>,
@@ -336,7 +340,8 @@ fn worst<'a>(
     }
 }
 
-/// Returns the partitions after `last`. The first page also counts all.
+/// Returns one page of partitions, which begins after `last`. The first page also has the counts
+/// for all pages.
 fn page<'a>(
     rows: impl Iterator<Item = PartitionRow<'a>>,
     query: &PartitionQuery,
@@ -414,7 +419,7 @@ impl LagReader<'_> {
             .is_some_and(|own| !own.since(self.oldest).is_empty())
     }
 
-    /// Returns the partitions after this one, in the order of their IDs.
+    /// Returns the partitions that follow `after`, in the order of their IDs.
     fn rows<'b>(
         &self,
         current: &'b CurrentMetadata,

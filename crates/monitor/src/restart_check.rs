@@ -20,7 +20,8 @@ use tanist_observe::forecast::Consequence;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::tight_throttles::throttle_after_election;
 
-/// Until then, the readings may show only a part of a failure.
+/// For this long after partitions have stopped serving clients, the check objects to restarting a
+/// running broker. The readings may not show all of the failure yet.
 const CAUSE_UNCLEAR_FOR_MS: u64 = 30_000;
 
 /// A broker without replicas that has been down for this long is taken to be retired.
@@ -48,9 +49,9 @@ impl Monitor {
 
     /// Returns whether the broker may be restarted now, and if not, why.
     ///
-    /// `status` contributes what Tanist itself is doing, and which brokers it cannot reach. The
-    /// metadata must be from after the question. Log end offsets that are older than
-    /// `log_end_offset_age_max` do not count.
+    /// `status` says what Tanist itself is doing, and which brokers it cannot reach. The answer is
+    /// no unless the metadata was read after `asked_at`. Log end offsets that are older than
+    /// `log_end_offset_age_max` are ignored.
     pub fn restart_check(
         &self,
         check: RestartCheck,
@@ -138,7 +139,8 @@ impl Monitor {
             );
         }
 
-        // The restart of a broker that is down takes nothing away, from hidden partitions either.
+        // Only the restart of a running broker can harm partitions, including those that an ACL
+        // hides from Tanist.
         if !is_down {
             let hidden = self.readings.hidden_partitions_on(broker);
             reasons.extend(hidden.map(RestartObjection::HiddenPartitions));
@@ -167,9 +169,9 @@ impl Monitor {
         }
     }
 
-    /// Returns the failures that Kafka's metadata may not show yet. Followers in the ISR that lag
-    /// count as not fetching. Log end offsets that are older than `log_end_offset_age_max` do not
-    /// count.
+    /// Returns the failures that Kafka's metadata may not show yet. An in-sync follower that lags
+    /// is treated as not fetching. Log end offsets that are older than `log_end_offset_age_max` are
+    /// ignored.
     pub fn fresh_failures(
         &self,
         status: &StatusView,
@@ -196,8 +198,9 @@ impl Monitor {
         fresh
     }
 
-    /// Objects if a controller has this ID, and too few of the others follow the active one. A
-    /// broker that is also a controller has the same ID in both roles.
+    /// Returns an objection if `own` is a controller, and the controllers would have no working
+    /// majority while it restarts. A broker that is also a controller has the same ID in both
+    /// roles.
     pub(super) fn controller_objection(
         &self,
         own: ControllerId,
@@ -229,7 +232,7 @@ fn running_work(status: &StatusView) -> Vec<RestartObjection> {
         .filter(|plan| plan.state == PlanState::InFlight);
     reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
 
-    // The changes behind the first one have not begun to move data.
+    // Leave out the changes that wait for another change: they have not begun to move data.
     let is_reassigning = |change: &&ChangeSummary| {
         change.status == ChangeStatus::Running
             && !matches!(change.waits, Some(ChangeWait::OtherChange(_)))
@@ -303,8 +306,8 @@ impl RestartEffect {
         let name = topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
         let then = match consequence {
             Consequence::Relief => return *self.relieved.entry(name).or_default() += 1,
-            // If the broker's own replica does not work, or the partition does not, a restart takes
-            // nothing away.
+            // If the broker is down already, or the partition accepts no writes anyway, the restart
+            // makes nothing worse.
             Consequence::Same(then) if fresh.is_down(broker) || !then.accepts_writes() => return,
             Consequence::Same(then) | Consequence::Worse(then) => then,
         };
@@ -318,7 +321,8 @@ impl RestartEffect {
             .filter(|other| !fresh.is_in_sync(id, partition, *other))
             .collect();
 
-        // While a partition is reassigned, its new replicas are not in sync yet.
+        // Do not object to the out-of-sync replicas of a partition that is being reassigned. Its
+        // new replicas are expected to be behind.
         if !partition.reassigning {
             for other in &lacking {
                 let (partitions, largest) = self.not_in_sync.entry(*other).or_default();

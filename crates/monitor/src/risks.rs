@@ -1,4 +1,5 @@
-//! `tanist risks`: what would hurt next, and what stops if a broker or a rack fails.
+//! Answers `tanist risks`: lists the cluster's weak points, and the partitions that would stop if a
+//! broker or a rack failed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,19 +26,21 @@ use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::{CurrentMetadata, Readings};
 use tanist_observe::tight_throttles::throttle_after_election;
 
-/// A reassignment that waits for a throttle or for a restarting broker continues within minutes.
+/// A reassignment without progress for this long is reported as stalled. One that only waits for a
+/// throttle or for a restarting broker continues within minutes.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
 
-/// A certificate that expires within this time, and within this part of its lifetime, should have
-/// been renewed.
+/// A certificate is reported as a risk if it expires within this time, and also has less than 1 /
+/// `RENEW_WITHIN_PART` of its lifetime left. It should have been renewed by then.
 const RENEW_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 const RENEW_WITHIN_PART: u32 = 6;
 
-/// People need some days to enlarge a disk.
+/// A disk that will be full within this time is reported as a risk. People need some days to
+/// enlarge a disk.
 const FILLS_WITHIN: Duration = Duration::from_hours(7 * 24);
 
-/// Leaders are uneven if a broker leads 1.3 times the average, and at least this many partitions
-/// more than it.
+/// Leadership is reported as uneven if a broker leads more than 1.3 times the average number of
+/// partitions, and at least this many more than the average.
 const UNEVEN_LEADERS_MIN: u32 = 10;
 
 /// An answer lists at most this many failures. Otherwise it would be too long for clusters with
@@ -121,8 +124,8 @@ pub fn expiring_certificates(
     })
 }
 
-/// Forecasts the failure of each rack. If all brokers are in one rack, there is no other one to
-/// move replicas to.
+/// Forecasts the failure of each rack. Returns nothing if all brokers are in one rack, because
+/// moving replicas could not lower that risk.
 fn rack_forecasts(metadata: &ClusterMetadata, fresh: &FreshFailures) -> BTreeMap<Rack, Forecast> {
     let racks = racks(metadata);
     let has_several = racks
@@ -373,7 +376,8 @@ fn state_not_compacted(readings: &Readings, metadata: &ClusterMetadata) -> Optio
     (!topics.is_empty()).then_some(Risk::StateNotCompacted { topics })
 }
 
-/// Leaves out the topics of `tight`, which have a worse risk with the same remedy.
+/// Returns a risk if topics still have a replication throttle although no reassignment runs. Leaves
+/// out the topics in `tight`: they are reported under a worse risk with the same remedy.
 fn throttle_left_behind(
     readings: &Readings,
     metadata: &ClusterMetadata,
@@ -388,8 +392,8 @@ fn throttle_left_behind(
     (reassigning.is_empty() && !topics.is_empty()).then_some(Risk::ThrottleLeftBehind { topics })
 }
 
-/// Compares the leaders of the brokers. While a broker is down, the others have to lead more than
-/// usual.
+/// Returns a risk if one broker leads many more partitions than the average. Returns `None` while a
+/// broker is not active, because the others then have to lead more than usual.
 fn uneven_leaders(current: &CurrentMetadata) -> Option<Risk> {
     let metadata = current.metadata.as_ref();
     if metadata
@@ -438,7 +442,8 @@ fn uneven_leaders(current: &CurrentMetadata) -> Option<Risk> {
     })
 }
 
-/// Returns the worst failures of single brokers and racks, and how many more stop writes.
+/// Returns forecasts for the brokers and racks whose failure would stop writes, the worst first.
+/// Also returns how many more of them did not fit into the list.
 fn failures_that_stop_writes(
     metadata: &ClusterMetadata,
     fresh: &FreshFailures,

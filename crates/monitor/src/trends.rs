@@ -21,10 +21,12 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::query::TrendQuery;
 use tanist_observe::readings::BrokerLogDirs;
 
-/// How many topics, and how many groups, have series. Together they then need about 16 MB.
+/// At most this many topics, and this many groups, have a time series. Together these series then
+/// need about 16 MB.
 const TRACKED_MAX: usize = 10_000;
 
-/// A reading of the log directories can be late.
+/// A broker's traffic is unknown if its last measurement is older than this. The margin allows for
+/// a late reading of its log directories.
 const RATES_AGE_MAX: Duration = LOG_DIRS_INTERVAL_MAX.saturating_add(Duration::from_secs(30));
 
 const BROKER_MEASURES: [Measure; 3] = [
@@ -43,7 +45,7 @@ const UNKNOWN: u32 = u32::MAX;
 pub struct Trends {
     brokers: Tracked<BrokerId, 3>,
     topics: Tracked<TopicId, 1>,
-    /// By the hash of the name, because clients can choose long ones.
+    /// The key is the hash of the group's name, because clients can choose very long names.
     groups: Tracked<Digest, 2>,
     /// The response times at the last sample.
     response_times: BTreeMap<BrokerId, DurationCounts>,
@@ -55,14 +57,15 @@ struct Tracked<K, const N: usize>(BTreeMap<K, Box<[Series; N]>>);
 
 #[derive(Debug, Clone)]
 struct Series {
-    /// The number of steps from 1970 to the first point.
+    /// The time of the newest point, in steps of `STEP_MS` since 1970.
     newest_step: u64,
     /// The newest first.
     points: [u32; POINTS],
 }
 
 impl Monitor {
-    /// Adds the present values of the brokers. Call this at least once for each point.
+    /// Adds the current values of the brokers to their series. Call this at least once in every
+    /// `STEP_MS`, or a point stays unknown.
     pub fn sample_brokers(
         &mut self,
         now: Timestamp,
@@ -97,8 +100,8 @@ impl Monitor {
         );
     }
 
-    /// Returns what the traffic of the topics is summed from, so that this need not lock the
-    /// monitor.
+    /// Returns the readings from which each topic's traffic is calculated. The caller can then do
+    /// that calculation without holding the monitor's lock.
     pub fn traffic_readings(&self) -> Option<TrafficReadings> {
         let metadata = Arc::clone(&self.readings.metadata.as_ref()?.metadata);
         Some(TrafficReadings {
@@ -157,8 +160,8 @@ pub struct TrafficReadings {
 }
 
 impl TrafficReadings {
-    /// Returns the bytes per second of each topic. They are not known if they are not known for one
-    /// of its leaders.
+    /// Returns the incoming bytes per second of each topic. The value is `None` if the leader of
+    /// one of its partitions has no recent measurement.
     pub fn by_topic(&self, now: Timestamp) -> BTreeMap<TopicId, Option<u64>> {
         let mut traffic: Vec<(TopicId, Option<u64>)> = Vec::new();
         for (id, partition) in &self.metadata.partitions {
@@ -207,7 +210,8 @@ impl<K, const N: usize> Default for Tracked<K, N> {
 }
 
 impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
-    /// Notes the values of all keys that exist, and forgets the others.
+    /// Adds the current values of each key in `all` to its series, and forgets the keys that are
+    /// not in `all`.
     fn note<T>(
         &mut self,
         all: &BTreeMap<K, T>,
@@ -216,7 +220,8 @@ impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
         wall_ms: u64,
     ) {
         let is_crowded = all.len() > TRACKED_MAX;
-        // If there are too many, those with nothing to show make room for the others.
+        // If there are more keys than `TRACKED_MAX`, drop the series that have only zeros or
+        // unknown values, to make room for others.
         self.0.retain(|key, series| {
             all.contains_key(key) && !(is_crowded && series.iter().all(Series::is_flat))
         });
@@ -279,8 +284,8 @@ impl Series {
         };
     }
 
-    /// Makes this step the first point. If the clock has gone back, the points after it are
-    /// dropped.
+    /// Shifts the series so that its newest point belongs to `step`. If the clock has gone back,
+    /// the points that are later than `step` are dropped.
     fn advance_to(&mut self, step: u64) {
         let distance = usize::try_from(step.abs_diff(self.newest_step))
             .unwrap_or(POINTS)
@@ -328,7 +333,7 @@ mod tests {
 
     const LAG: [Measure; 1] = [Measure::LagSeconds];
 
-    /// Notes each value at its second, and returns the points at another one.
+    /// Notes each value at the given second, and returns the series as it is at `asked_at_s`.
     fn points(values: &[(u64, Option<u64>)], asked_at_s: u64) -> Vec<Option<u32>> {
         let mut tracked = Tracked::default();
         values.iter().for_each(|(second, value)| {

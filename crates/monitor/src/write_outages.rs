@@ -1,4 +1,5 @@
-//! Follows the recorded outages, so that `status` and the metrics agree with `why` and `report`.
+//! Follows the write outages in the audit log. `why` and `report` use the same audit records, so
+//! `status` and the metrics agree with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,9 +10,9 @@ use tanist_model::basics::ids::{BrokerId, IncidentId};
 
 #[derive(Debug, Default)]
 pub(super) struct WriteOutages {
-    /// With their beginning in milliseconds since 1970 UTC.
+    /// The outages that have not ended, each with its start in milliseconds since 1970 UTC.
     ongoing: BTreeMap<IncidentId, (u64, WriteOutage)>,
-    /// Outages that overlap count once.
+    /// The total duration of all outages. Time in which several overlap is counted once.
     pub(super) total: Duration,
     counted_until_ms: u64,
 }
@@ -42,8 +43,8 @@ impl WriteOutages {
         }
     }
 
-    /// Returns when the oldest outage began that still waits for one of these brokers. `None` if
-    /// no audit record shows that.
+    /// Returns the start of the oldest ongoing outage in which writes wait for one of `brokers`.
+    /// Returns `None` if there is none, or if Tanist did not see it begin.
     pub(super) fn began_wall_ms(&self, brokers: &BTreeSet<BrokerId>) -> Option<u64> {
         let (began_ms, outage) = self
             .ongoing

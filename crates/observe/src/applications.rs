@@ -31,7 +31,7 @@ impl Application {
         is_connect.then_some(Self::Connect)
     }
 
-    /// Returns what a sentence calls it.
+    /// Returns the application's name, for messages to people.
     pub fn name(self) -> &'static str {
         match self {
             Self::SchemaRegistry => "Schema Registry",

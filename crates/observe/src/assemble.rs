@@ -27,8 +27,8 @@ use tanist_model::failover::snapshot::{
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, TRANSACTIONS_TOPIC};
 use tanist_model::kafka::per_replica::PerReplica;
 
-/// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy
-/// machine.
+/// How long after Kafka has unfenced a broker its client ports may still be closed. A broker opens
+/// them at once, so this is only a margin for a busy machine.
 const PORTS_OPEN_WITHIN: Duration = Duration::from_secs(10);
 
 /// What the node that takes a snapshot knows at that moment.
@@ -119,8 +119,9 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     snapshot
 }
 
-/// Returns the replicated partitions of unreachable leaders whose last reading does not show what an
-/// election would delete.
+/// Returns the partitions for which Tanist cannot tell how many records an election would delete.
+/// Their leader is unreachable, and may have taken writes that its last reading does not show. Only
+/// partitions with an in-sync follower are included.
 fn missing_records_unknown(
     snapshot: &Snapshot,
     inputs: &SnapshotInputs<'_>,
@@ -134,7 +135,8 @@ fn missing_records_unknown(
             continue;
         }
 
-        // The readings are this node's own, and it may have lost the leader before the others.
+        // Use the leader's last response to this node. The offsets are this node's own readings,
+        // and it may have lost contact with the leader before the other nodes did.
         let own_report = snapshot.reports.get(&snapshot.taken_by);
         let responded_at = own_report
             .and_then(|own| own.report.brokers.get(&leader)?.last_success_sent_ago)
@@ -142,8 +144,9 @@ fn missing_records_unknown(
             .unwrap_or_default();
         let has_unread_writes = readings.has_unread_writes(leader, responded_at);
 
-        // On large brokers, idle partitions take turns. One that was not read in the last round
-        // before a pause may have got a burst since.
+        // On a broker with many partitions, each round reads only some of the idle ones. If the
+        // leader only pauses, a partition that the last round skipped may have received a burst of
+        // records unseen.
         let may_only_pause = votes::may_only_pause(leader, snapshot, policy);
         let silent_for = votes::last_success_sent_ago(leader, snapshot, policy).unwrap_or_default();
         let oldest = inputs
@@ -158,7 +161,8 @@ fn missing_records_unknown(
                 continue;
             }
 
-            // After its restart, this node has no reading of a leader that it cannot reach.
+            // There may be no reading at all, if this node restarted after the leader became
+            // unreachable.
             let lacks_reading = log_end_offsets
                 .is_none_or(|known| may_only_pause && known.counted_until(id) < oldest);
             if has_unread_writes || lacks_reading {
@@ -190,9 +194,9 @@ fn missing_records_unknown(
     unknown.into_iter().collect()
 }
 
-/// Returns zero missing records for the partitions of which a leader with a gray failure has no
-/// log. With a stalled disk, it cannot create those of a new topic, and its failover must not wait
-/// for them.
+/// Reports zero missing records for each partition whose leader has a gray failure and no log for
+/// that partition. For example, a broker with a stalled disk cannot create the logs of a new topic.
+/// Its failover must not wait for the offsets of logs that do not exist.
 fn missing_records_without_logs(
     snapshot: &Snapshot,
     inputs: &SnapshotInputs<'_>,
@@ -269,7 +273,9 @@ fn stuck_by_remedy(readings: &Readings) -> Vec<(StuckRemedy, PartitionSet)> {
         .collect()
 }
 
-/// This needs all partitions, which the snapshot in an audit record no longer has.
+/// Returns the brokers that seem unable to fetch as followers, each with the signs of that. The
+/// result is stored in the snapshot, because it is derived from all partitions, and the snapshot in
+/// an audit record keeps only some.
 fn not_fetching(
     snapshot: &Snapshot,
     policy: &Policy,
@@ -299,7 +305,8 @@ fn failure_as_follower(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<FindingKind> {
-    // Snapshots are taken all the time, so healthy brokers get no diagnosis here.
+    // Skip the full diagnosis of a broker that shows no sign of a failure, because this runs for
+    // every snapshot.
     let has_sign = snapshot
         .reports
         .values()
@@ -317,10 +324,12 @@ fn failure_as_follower(
     .then_some(kind)
 }
 
-/// Returns whether a broker has dropped out of ISRs, and is an in-sync follower only of idle
-/// partitions, from which Kafka never drops it.
+/// Returns whether a broker has dropped out of some ISRs, and is still an in-sync follower only of
+/// idle partitions. Those do not show that it can fetch, because Kafka never drops a follower from
+/// the ISR of an idle partition.
 fn has_left_isrs(broker: BrokerId, load: &BrokerLoad, snapshot: &Snapshot) -> bool {
-    // If Tanist has taken it out for another reason, the ISRs do not show whether it can fetch.
+    // If Tanist itself has removed the broker from ISRs, and not for being a slow follower, the
+    // ISRs do not show whether the broker can fetch.
     let was_taken_out = snapshot.outage(broker).is_some_and(|outage| {
         outage.cause != FindingKind::SlowFollower && !outage.removed_from_isr.is_empty()
     });

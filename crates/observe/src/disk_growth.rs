@@ -12,7 +12,8 @@ use tanist_model::settings::topic::{
     RETENTION_MS,
 };
 
-/// From this share of used space on, a disk is a risk and gets a ticket.
+/// A disk that is at least this full is reported as a risk, and raises a ticket (an alert that is
+/// not urgent).
 pub const NEARLY_FULL_PERCENT: u8 = 85;
 
 /// How much Kafka keeps of a topic. `None` means that there is no limit.
@@ -26,7 +27,8 @@ pub struct Retention {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Growth {
     bytes_per_s: u64,
-    /// How much it still grows. `None` means forever.
+    /// How many more bytes the replica gains until retention stops its growth. `None` if it grows
+    /// forever.
     left: Option<u64>,
 }
 
@@ -35,15 +37,17 @@ struct Growth {
 pub struct DiskOutlook {
     pub broker: BrokerId,
     pub volume: Volume,
-    /// The used share when nothing grows any more. `None` if something grows forever.
+    /// How full the disk will be, in percent, when all its replicas have stopped growing. `None` if
+    /// one grows forever.
     pub percent_then: Option<u16>,
     /// `None` if the disk does not fill up.
     pub full_after: Option<Duration>,
 }
 
 impl Retention {
-    /// Reads the settings of a topic. A compacted topic keeps one record of each key, so its size
-    /// hardly changes.
+    /// Derives the retention from a topic's settings. A compacted topic gets a retention time of
+    /// zero, which stands for no growth: it keeps one record of each key, so its size hardly
+    /// changes.
     pub fn of(settings: &BTreeMap<String, String>) -> Self {
         if settings
             .get(CLEANUP_POLICY)
@@ -61,14 +65,16 @@ impl Retention {
         }
     }
 
-    /// Returns how much stays on the disks of the brokers. Tiered storage can have more.
+    /// Returns a topic's retention on the brokers' own disks. With tiered storage, the remote
+    /// storage can keep more.
     pub fn on_disks(settings: &BTreeMap<String, String>) -> Self {
         let all = Self::of(settings);
         if !is_tiered(settings) {
             return all;
         }
 
-        // Kafka accepts no local limit above that of the topic.
+        // A local limit is never the larger one, because Kafka rejects a local retention above the
+        // topic's total retention.
         let local_time = limit(settings, LOCAL_RETENTION_MS).map(Duration::from_millis);
         Self {
             time: local_time.or(all.time),
@@ -92,8 +98,8 @@ pub fn is_tiered(settings: &BTreeMap<String, String>) -> bool {
         .is_some_and(|value| value == "true")
 }
 
-/// Returns the topics with tiered storage that a broker stores. They can leave its disks earlier
-/// without a loss.
+/// Returns the topics with tiered storage that have a replica on `broker`. Lowering their local
+/// retention frees disk space without losing records.
 pub fn tiered_topics(readings: &Readings, broker: BrokerId) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     let Some(metadata) = readings.metadata() else {
@@ -121,7 +127,8 @@ fn limit(settings: &BTreeMap<String, String>, name: &str) -> Option<u64> {
 const NEW_TOPIC_REPLICAS: u64 = 3;
 const NEW_TOPIC_KEPT_S: u64 = 7 * 86_400;
 
-/// Forecasts each disk if this traffic arrives, and if Kafka keeps topics as `retention` says.
+/// Forecasts how each disk fills under `traffic`. `retention` gets a topic and its current
+/// retention, and returns the retention to assume.
 ///
 /// During the first day of a node, this is only a guess: see
 /// [`super::readings::DailyTraffic::known_in`].
@@ -206,7 +213,8 @@ fn full_after(mut free: u64, growths: &[Growth]) -> Option<Duration> {
     }
     ending.sort_unstable();
 
-    // Until the next replica stops growing, all others grow evenly.
+    // Go through the replicas in the order in which they stop growing. In between, the disk fills
+    // at a constant rate.
     let mut rate = ending
         .iter()
         .fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));

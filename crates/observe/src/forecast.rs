@@ -18,12 +18,12 @@ use tanist_model::operator::query::FailureTarget;
 /// What a failure changes. Partitions whose state stays the same are not included.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Forecast {
-    /// They have no leader until a failed broker returns.
+    /// The partitions that would have no leader until a failed broker returns.
     pub offline: Vec<PartitionId>,
     pub under_min_isr: Vec<PartitionId>,
     pub at_min_isr: Vec<PartitionId>,
-    /// Writes to them have stopped because of the failing broker, and work again when another one
-    /// leads.
+    /// The partitions that the failure would help. Their writes have already stopped because of the
+    /// failing broker, and would work again without it.
     pub relieved: Vec<PartitionId>,
 }
 
@@ -31,15 +31,18 @@ pub struct Forecast {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consequence {
     Worse(Availability),
-    /// Writes have stopped because of these brokers, and work again without them.
+    /// The partition's writes have already stopped because of the failing brokers, and would work
+    /// again without them.
     Relief,
-    /// It stays in this state, or ends in it anyway.
+    /// The failure changes nothing: the partition is in this state already, or will reach it
+    /// anyway.
     Same(Availability),
 }
 
 impl FreshFailures {
-    /// Returns what it means for a partition if the brokers fail for which `fails` is true.
-    /// `present` is the result of [`Self::outlook`]. [`Self::under_throttles`] adds the throttles.
+    /// Returns what happens to a partition if some brokers fail. `fails` says which ones. `present`
+    /// is the partition's [`Self::outlook`] without that failure. Replication throttles are ignored
+    /// here: pass the result to [`Self::under_throttles`] for them.
     pub fn consequence(
         &self,
         metadata: &ClusterMetadata,
@@ -64,7 +67,8 @@ impl FreshFailures {
 
         let before = match self.troubles.get(&leader) {
             Some(BrokerTrouble::CutOff) if fails(leader) => Availability::NoLeader,
-            // Until it stops, clients can still read.
+            // Clients can still read from a leader whose disk hangs, so compare with the state that
+            // they see now.
             Some(BrokerTrouble::DiskHangs) if fails(leader) => present.now,
             _ => present.settled,
         };
@@ -75,9 +79,12 @@ impl FreshFailures {
         }
     }
 
-    /// Corrects a consequence for the followers that a throttle keeps from fetching if `leader`
-    /// leads in the end. Kafka takes them out of the ISR. A throttle counts only if the traffic is
-    /// measured, so the caller must say that the effect of the others is not known.
+    /// Adds the effect of replication throttles to `consequence`, for the case that `leader`
+    /// becomes the new leader. A throttle can keep followers from fetching from it, and Kafka then
+    /// removes them from the ISR.
+    ///
+    /// A throttle is ignored while its traffic is not measured. The caller must tell the user that
+    /// the effect of such a throttle is unknown.
     pub fn under_throttles(
         &self,
         consequence: Consequence,
@@ -150,7 +157,7 @@ impl FreshFailures {
         metadata: &ClusterMetadata,
         groups: &BTreeMap<BrokerId, G>,
     ) -> BTreeMap<G, Forecast> {
-        // Numbers are compared faster than names.
+        // Number the groups, because the loop below compares numbers faster than names.
         let names: BTreeSet<&G> = groups.values().collect();
         let numbers: BTreeMap<&G, usize> = names
             .iter()
@@ -219,7 +226,8 @@ pub fn brokers_without_rack(metadata: &ClusterMetadata) -> Option<BTreeSet<Broke
         .brokers
         .values()
         .any(|broker| broker.rack.is_some());
-    // Kafka does not name the rack of every broker that is down.
+    // Look only at active brokers, because Kafka does not always report the rack of a broker that
+    // is down.
     let without: BTreeSet<BrokerId> = metadata
         .brokers
         .iter()
@@ -229,7 +237,8 @@ pub fn brokers_without_rack(metadata: &ClusterMetadata) -> Option<BTreeSet<Broke
     (uses_racks && !without.is_empty()).then_some(without)
 }
 
-/// Returns these brokers and the brokers in these racks. Errors: one of them does not exist.
+/// Returns the brokers that `targets` name, directly or by their rack. Fails if a target does not
+/// exist.
 pub fn brokers_of(
     targets: &BTreeSet<FailureTarget>,
     metadata: &ClusterMetadata,
@@ -272,7 +281,8 @@ pub fn topic_counts(metadata: &ClusterMetadata, partitions: &[PartitionId]) -> T
 }
 
 impl Forecast {
-    /// Returns the forecast for people. `failed` are the brokers and racks that it is about.
+    /// Returns the forecast as counts per topic, for showing to people. `failed` are the brokers
+    /// and racks whose failure it assumes.
     pub fn by_topic(
         &self,
         failed: BTreeSet<FailureTarget>,

@@ -1,8 +1,8 @@
-//! The one judgement of each partition: how well it serves clients, which replicas it lacks, and
-//! which broker is to blame.
+//! Judges each partition: how well it serves clients, which replicas it lacks, and which broker is
+//! to blame.
 //!
-//! Answers, alerts and forecasts all choose from it, so they cannot contradict each other. Only the
-//! guard and the simulator's checks have rules of their own, on purpose.
+//! Answers, alerts and forecasts all use this judgement, so they cannot contradict each other. Only
+//! the guard and the simulator's checks have rules of their own, on purpose.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,8 @@ pub struct FreshFailures {
     #[serde(with = "pairs")]
     pub not_fetching: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
     pub culprits: ReplicationCulprits,
-    /// They show only after an election.
+    /// The brokers whose replication throttle is too tight for their traffic. It stops their
+    /// followers only after an election.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub throttles: BTreeMap<BrokerId, ExhaustedThrottle>,
 }
@@ -50,13 +51,13 @@ pub struct UnhealthyPartition {
     pub blame: Blame,
 }
 
-/// The brokers because of which a partition is unhealthy. All are empty if its settings are the
-/// reason.
+/// The brokers that cause a partition to be unhealthy. All fields are empty if the partition's
+/// settings are the cause.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Blame {
-    /// They have to come back.
+    /// The brokers that are down or unusable, and that the partition needs back.
     pub down: BTreeSet<BrokerId>,
-    /// They run, but are not in sync.
+    /// The followers that are running, but are not in sync.
     pub followers: BTreeSet<BrokerId>,
     /// The leader, if no broker fetches from it.
     pub leader: Option<BrokerId>,
@@ -85,7 +86,8 @@ impl FreshFailures {
             ..Self::default()
         };
 
-        // If any of several followers may be the cause, one that has failed explains the wait.
+        // If it is unclear for which follower the writes wait, and one of the candidates is down,
+        // blame only that one and excuse those that run.
         let mut excused = BTreeSet::new();
         for waiting in readings.partitions_that_wait() {
             let all = waiting.followers.iter().copied();
@@ -114,8 +116,8 @@ impl FreshFailures {
         failures
     }
 
-    /// Returns whether a broker has stopped to replicate. One that only its clients cannot reach
-    /// has not.
+    /// Returns whether a broker has failed so that it no longer replicates. A broker that is only
+    /// cut off from its clients still replicates.
     pub fn is_down(&self, broker: BrokerId) -> bool {
         self.troubles
             .get(&broker)
@@ -186,7 +188,7 @@ impl FreshFailures {
             Some(Some(
                 BrokerTrouble::Down | BrokerTrouble::Unresponsive | BrokerTrouble::CutOff,
             )) => Availability::LeaderUnreachable,
-            // It still responds to reads.
+            // A leader whose disk hangs still serves reads.
             Some(Some(BrokerTrouble::DiskHangs)) => Availability::RefusesWrites,
             Some(None) if !settled.accepts_writes() || self.writes_wait(row, |_| false) => {
                 Availability::RefusesWrites
@@ -197,8 +199,8 @@ impl FreshFailures {
         Outlook { now, settled }
     }
 
-    /// Returns the state of a partition when Kafka has noticed these failures, and those of the
-    /// brokers for which `fails` is true.
+    /// Returns the state that a partition will have once Kafka has noticed the failures in `self`.
+    /// The brokers for which `fails` is true are assumed to fail as well.
     pub(super) fn settled(
         &self,
         metadata: &ClusterMetadata,
@@ -254,9 +256,9 @@ impl FreshFailures {
         availability_with(in_sync, (id, partition, topic))
     }
 
-    /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not
-    /// fetch, also if the brokers fail for which `fails` is true. If it still sends heartbeats,
-    /// Kafka removes it from the ISR only after 30 to 45 s.
+    /// Returns whether writes with `acks=all` wait for an in-sync follower that hangs or does not
+    /// fetch. The brokers for which `fails` is true are assumed to be gone. If such a follower
+    /// still sends heartbeats, Kafka removes it from the ISR only after 30 to 45 s.
     ///
     /// A leader also waits for a follower that is about to join the ISR. Under a replication
     /// throttle, that can last for `replica.lag.time.max.ms`.
@@ -279,8 +281,9 @@ impl FreshFailures {
         partition.replicas.iter().any(|follower| {
             let is_awaited = partition.isr.contains(follower) || self.is_stuck(id, *follower);
 
-            // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
-            // before the nodes notice it.
+            // Writes do not wait long for a crashed follower, because it leaves the ISR within
+            // seconds. If it is in the ISR later, it has restarted, and Tanist's nodes have not
+            // noticed that yet.
             let is_gone =
                 fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
             is_awaited && !is_gone && !self.is_in_sync(id, partition, *follower)
@@ -296,8 +299,8 @@ impl FreshFailures {
         let is_down = |broker: &BrokerId| self.is_down(*broker) || !metadata.is_active(*broker);
         let mut blame = Blame::default();
         match partition.leader {
-            // Only a broker with all records can lead again. If Kafka knows none, any of them may
-            // have to.
+            // The partition needs a broker with all acknowledged records to lead it again, so blame
+            // those that are down. If Kafka knows none, blame every replica that is down.
             None => {
                 blame.down = partition
                     .complete_replicas()
@@ -310,7 +313,8 @@ impl FreshFailures {
                 }
             }
             Some(leader) if self.is_unusable(leader) => blame.down = [leader].into(),
-            // Brokers that return could not fetch from this leader either.
+            // No follower can fetch from this leader. Blame only the leader, because the missing
+            // replicas could not catch up even if they came back.
             Some(leader) if self.culprits.leaders.contains(&leader) => blame.leader = Some(leader),
             Some(_) => {
                 for broker in missing {
@@ -363,8 +367,8 @@ pub fn partitions_with_lost_replicas(metadata: &ClusterMetadata) -> BTreeSet<Par
     lost
 }
 
-/// Returns for each broker the partitions that have lost their replica on it. `before` are the
-/// replicas from before an incident.
+/// Returns, for each broker, the partitions that had a replica on it and have lost that replica
+/// without a replacement. `before` has each partition's replicas from before an incident.
 pub fn lost_replicas_by_broker<'a>(
     metadata: &ClusterMetadata,
     before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,

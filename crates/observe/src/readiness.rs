@@ -1,4 +1,5 @@
-//! Whether a failover could work now. People are told; no decision depends on it.
+//! Checks whether a failover could work now. The result is only shown to people: no decision
+//! depends on it.
 
 use tanist_failover::policy::Policy;
 use tanist_model::answer::status::FailoverObstacle;
@@ -6,7 +7,8 @@ use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::observation::{ProbeError, ProbeKind};
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
 
-/// Returns what would keep this trio leader from replacing a broker that failed now.
+/// Returns the obstacle, if any, that would keep the trio leader `leader` from failing over a
+/// broker right now.
 pub fn failover_obstacle(
     leader: NodeId,
     snapshot: &Snapshot,
@@ -49,8 +51,8 @@ fn are_controllers_hidden(snapshot: &Snapshot) -> bool {
         })
 }
 
-/// Returns whether only brokers that are too slow for a plan would respond to a node, if this many
-/// of the fastest ones failed.
+/// Returns whether `node` would be left with only slow brokers if the `failures` fastest brokers
+/// failed. A slow broker still responds, but too slowly to carry out a plan through it.
 pub fn are_survivors_too_slow(node: NodeId, failures: usize, snapshot: &Snapshot) -> bool {
     let Some(received) = snapshot.reports.get(&node) else {
         return false;

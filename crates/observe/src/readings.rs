@@ -56,57 +56,66 @@ pub use self::response_times::ResponseTimes;
 pub(super) use self::waiting_writes::UnfetchedRecords;
 pub use self::waiting_writes::WaitingPartition;
 
-/// An alert shows lost records for this time.
+/// How long this node remembers that a partition has lost acknowledged records. The alert about the
+/// loss lasts as long.
 const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);
 
-/// A controller fetches at least every 0.5 s. Kafka itself waits for 2 s before it elects a new
-/// active controller.
+/// A controller that has not fetched from the active controller for this long is reported as not
+/// following it. A healthy one fetches at least every 0.5 s, and Kafka itself waits 2 s before it
+/// elects a new active controller.
 const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
 
 /// What one node has last read from Kafka. Each part comes from its own probe, so the parts differ
 /// in age.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Readings {
-    /// The newest metadata. For each partition, the highest leader epoch so far counts.
+    /// The newest metadata. For each partition, it keeps the state with the highest leader epoch
+    /// seen so far.
     pub metadata: Option<CurrentMetadata>,
     pub log_end_offsets: BTreeMap<BrokerId, BrokerLogEndOffsets>,
-    /// The replicas of partitions without a leader.
+    /// Each broker's last reading of its replicas of the partitions that have no leader.
     pub surviving_replicas: BTreeMap<BrokerId, SurvivingReplicasReading>,
     pub last_isrs: LastIsrs,
-    /// By leader.
+    /// For each leader, the records that it has above the high watermark. Writes with `acks=all`
+    /// wait until the followers have fetched them.
     waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
     pub(crate) fetch_table: FetchTable,
-    /// Stuck partitions that have had their election, with the high watermark of that time.
+    /// The partitions that got a new leader while their `acks=all` writes were stuck, each with its
+    /// high watermark at that time. Tanist tries no second election for them.
     elected_while_stuck: BTreeMap<PartitionId, Offset>,
-    /// Partitions whose writes waited when they got another leader, with the high watermark of that
-    /// time, and when the metadata first showed the election.
+    /// The partitions that got a new leader while their `acks=all` writes waited for a follower.
+    /// Each has its high watermark at that election, and the time at which the metadata first
+    /// showed the new leader.
     elected_while_waiting: BTreeMap<PartitionId, (Offset, Timestamp)>,
     acknowledged: Acknowledged,
-    /// The newest loss of each partition. A restart of this node forgets them.
+    /// The newest loss of acknowledged records in each partition. This node forgets these losses
+    /// when it restarts.
     pub lost_records: BTreeMap<PartitionId, LostRecords>,
-    /// Shared, so that copying the readings costs little.
+    /// The log directories of each broker. They are in an `Arc`, so that cloning the readings costs
+    /// little.
     pub log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
-    /// The replicas that an ACL hides. Those of a broker that is down stay until the metadata shows
-    /// their topic, also if it no longer lists the broker.
+    /// For each broker, its replicas of the topics that an ACL hides from Tanist. The entries of a
+    /// broker that is down stay until the metadata shows their topic, even if the metadata no
+    /// longer lists the broker.
     hidden: BTreeMap<BrokerId, NamedPartitions>,
     pub daily_traffic: Arc<DailyTraffic>,
-    /// With the time of the request.
+    /// The reassignments in progress, with the time at which Tanist requested the list.
     pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
-    /// With the time of the request that named the controller.
+    /// The active controller, with the time of the last request whose response named it.
     pub controller: Option<(ControllerId, Timestamp)>,
     /// See [`QuorumReading::voters`].
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
-    /// The monitored settings, with defaults.
+    /// The effective values of the topic settings that Tanist monitors, including defaults.
     pub topic_settings: TopicSettings,
-    /// The settings that people can change through Tanist. Contains only values that a topic itself
-    /// has.
+    /// The topic settings that people can change through Tanist. Contains only the values that are
+    /// set on the topic itself, and no defaults.
     pub own_topic_settings: TopicSettings,
     pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
     throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
     /// The most bytes per second that the logs of one broker have recently gained, and when.
     peak_traffic: Option<(u64, Timestamp)>,
-    /// When a tight throttle or a throttled reassignment last ended. Older offsets can still show
-    /// its effect.
+    /// When a tight replication throttle or a throttled reassignment last ended. Offsets that were
+    /// read before this time can still show followers that the throttle held back.
     throttle_eased_at: Timestamp,
     /// The brokers that have recently finished a new replica of a throttled topic, and when.
     throttled_reassignment_at: BTreeMap<BrokerId, Timestamp>,
@@ -132,11 +141,12 @@ pub struct CurrentMetadata {
     pub sources: BTreeSet<BrokerId>,
     /// When it was requested.
     pub confirmed_at: Timestamp,
-    /// The partitions for which the sources and that time hold.
+    /// The partitions that the newest reading covered. `sources` and `confirmed_at` apply only to
+    /// these.
     pub scope: ReadScope,
     /// When all partitions were last requested.
     pub cluster_read_at: Timestamp,
-    /// The load of each broker, without bytes.
+    /// The load of each broker as the metadata shows it. The fields for bytes are not filled in.
     pub loads: Arc<BTreeMap<BrokerId, BrokerLoad>>,
 }
 
@@ -229,8 +239,9 @@ impl Readings {
         compared
     }
 
-    /// Returns the problem if there are too few brokers to create `__consumer_offsets`. Also `None`
-    /// while the metadata or the topic's replication factor is unknown.
+    /// Returns a problem if there are too few brokers to create `__consumer_offsets`. Returns
+    /// `None` if there are enough, or while the metadata or the topic's replication factor is
+    /// unknown.
     pub fn no_offsets_topic(&self) -> Option<NoOffsetsTopic> {
         let metadata = self.metadata()?;
         let topics = metadata.topics.values().map(|topic| topic.name.as_str());
@@ -324,8 +335,9 @@ impl Readings {
 
     /// Stores new metadata.
     ///
-    /// If it is older than the newest metadata, only later elections count. The result must not
-    /// depend on the order in which two brokers respond.
+    /// If the reading was requested before the newest known metadata, only its partitions with a
+    /// higher leader epoch are taken over. The result must not depend on the order in which two
+    /// brokers respond.
     pub fn note_metadata(&mut self, reading: &MetadataReading) {
         let (metadata, sources, confirmed_at, scope) = match &self.metadata {
             Some(known) if reading.sent_at < known.confirmed_at => (
@@ -388,7 +400,8 @@ impl Readings {
         }
 
         let cluster_read_at = match &self.metadata {
-            // Of an older reading, only the elections count, so it confirms nothing.
+            // Only a reading of the whole cluster moves this time forward. A reading that arrives
+            // out of order contributes only its elections, and does not move it either.
             Some(known) if scope != ReadScope::Cluster => known.cluster_read_at,
             _ => confirmed_at,
         };
@@ -414,8 +427,8 @@ impl Readings {
         error: ProbeError,
     ) {
         if let Some(broker) = broker {
-            // Only the broker itself knows what it stores. For all other data, other brokers can be
-            // asked.
+            // Remember a single broker's error only for its offsets and log directories, which no
+            // other broker can report. For all other data, Tanist can ask another broker.
             if matches!(probe, ProbeKind::Offsets | ProbeKind::LogDirs) {
                 self.broker_probe_errors.insert((probe, broker), error);
             }
@@ -528,7 +541,8 @@ impl Readings {
         self.note_replication(reading, true);
     }
 
-    /// Notes which acknowledged records a leader lacks, and forgets old losses.
+    /// Notes any acknowledged records that the leader in `reading` has lost, and forgets old
+    /// losses.
     fn note_lost_records(&mut self, reading: &OffsetsReading) {
         let Some(current) = &self.metadata else {
             return;
@@ -546,8 +560,9 @@ impl Readings {
         });
     }
 
-    /// Returns the probe that shows what the broker of a reading has kept through its elections.
-    /// `None` if all of them are checked.
+    /// Returns a probe that checks whether the broker of `reading` still has all acknowledged
+    /// records of the partitions for which it was elected. Returns `None` if every such election
+    /// has been checked.
     pub(super) fn epoch_probe_after(&self, reading: &OffsetsReading) -> Option<ProbeRequest> {
         let queries = self.acknowledged.open_queries(reading);
         (!queries.is_empty()).then_some(ProbeRequest::LeaderEpochEnds {
@@ -614,7 +629,8 @@ impl Readings {
         self.log_end_offsets.get(&broker)?.get(id)
     }
 
-    /// Returns what in-sync followers lack. `fresh` has further readings of them.
+    /// Returns how many of its leader's records each in-sync follower lacks. `fresh` has extra
+    /// readings of the followers' log end offsets, which are used where they are newer.
     pub fn missing_records(&self, fresh: &PerReplica<LogEndOffset>) -> PerReplica<MissingRecords> {
         let Some(metadata) = self.metadata() else {
             return PerReplica::default();
@@ -653,10 +669,12 @@ impl Readings {
             .collect()
     }
 
-    /// Returns whether the followers of a broker have got no record from it for a whole interval.
-    /// Internal topics do not count, because a broker also writes to them by itself.
+    /// Returns whether the followers of `leader` have received no record from it for a whole
+    /// `LOG_END_OFFSET_INTERVAL`. Internal topics are ignored, because a broker also writes to them
+    /// without any client.
     ///
-    /// With `busy_until`, one of the partitions must have been busy until that time or later.
+    /// If `busy_until` is given, the result is `true` only if one of the broker's partitions was
+    /// still busy at that time or later.
     pub fn have_writes_stopped(&self, leader: BrokerId, busy_until: Option<Timestamp>) -> bool {
         let Some(metadata) = self.metadata() else {
             return false;
@@ -747,8 +765,8 @@ impl Readings {
         self.note_measured_traffic();
     }
 
-    /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before
-    /// 4.3, it waits for that replica (KAFKA-19975).
+    /// Returns whether Kafka can complete a reassignment while a replica that is not being moved is
+    /// out of sync. Before 4.3, Kafka waits for that replica (KAFKA-19975).
     pub fn moves_end_without_other_replicas(&self) -> bool {
         !self.log_dirs.is_empty()
             && self

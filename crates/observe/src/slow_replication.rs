@@ -8,15 +8,16 @@ use super::readings::Readings;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::kafka::throttle::{SlowReplication, THROTTLE_RATES, THROTTLED_REPLICAS};
 
-/// People who limit a reassignment on purpose expect that it takes days, but not weeks.
+/// A throttled reassignment is reported as too slow if it would take longer than this. People who
+/// throttle one on purpose expect that it takes days, but not weeks.
 const TOO_LONG: Duration = Duration::from_hours(24 * 7);
 
-/// What one limit of a broker applies to.
+/// The replicas that catch up under one throttle rate of one broker, as leader or as follower.
 #[derive(Default)]
 struct LimitedReplication {
     bytes_per_s: u64,
     missing_bytes: u64,
-    /// What producers add.
+    /// How many bytes per second producers add to `partitions`.
     new_bytes_per_s: u64,
     partitions: BTreeSet<PartitionId>,
 }
@@ -81,8 +82,8 @@ pub fn slow_replication(
     too_slow(limits)
 }
 
-/// Sums up the limits under which the reassignments take too long. Returns `None` if there are
-/// none.
+/// Returns one summary of all throttles under which reassignments would take longer than
+/// `TOO_LONG`. Returns `None` if there are none.
 fn too_slow(limits: BTreeMap<(BrokerId, &str), LimitedReplication>) -> Option<SlowReplication> {
     let slow: Vec<(BrokerId, Option<Duration>, LimitedReplication)> = limits
         .into_iter()

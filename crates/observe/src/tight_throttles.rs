@@ -8,8 +8,8 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::replication::{ExhaustedThrottle, TightThrottle};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
-/// Returns the throttles that would keep members of an ISR from fetching from a new leader. Only
-/// the members count for which `matters` is true.
+/// Returns the replication throttles that would keep in-sync followers from fetching after an
+/// election. `matters` selects the ISR members to check.
 pub fn throttle_after_election(
     throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
     metadata: &ClusterMetadata,
@@ -32,10 +32,12 @@ pub fn throttle_after_election(
     found
 }
 
-/// Returns the throttles of the replicas without which these partitions refuse writes.
+/// Returns the replication throttles that may prolong an outage. A partition in `unhealthy` refuses
+/// writes until its missing replicas have caught up, and a throttle on such a replica can prevent
+/// that.
 ///
-/// It does not matter whether a throttle is used up at this moment, because the outage itself has
-/// lowered the traffic, and the replicas have to fetch what they have missed too.
+/// A throttle is returned even if it is not used up at this moment. The outage itself has lowered
+/// the traffic, and the replicas also have to fetch the records that they have missed.
 pub fn throttle_in_outage<'a>(
     throttles: &BTreeMap<BrokerId, ExhaustedThrottle>,
     metadata: &ClusterMetadata,

@@ -86,8 +86,9 @@ impl BrokerTracker {
         self.policy.clone_from(&policy.detect);
     }
 
-    /// Checks anew whether clients write to unreachable brokers. Only the trio leader sends these
-    /// probes, so a node that begins to lead has used them up without a response.
+    /// Restarts the probes that check whether clients still write to unreachable brokers. Each
+    /// check has a limited number of probes, and only the trio leader really sends them. So a node
+    /// that has just become the trio leader has used them up without any response.
     pub fn renew_traffic_probes(&mut self) {
         for check in self.traffic_checks.values_mut() {
             check.renew_probes();
@@ -133,13 +134,14 @@ impl BrokerTracker {
             } => self.note_probe_error(at, *broker, *error),
             Fact::ClusterMetadata(_) => {
                 self.apply_metadata(at);
-                // This metadata may show that a refused broker has shut down. It may be the last
-                // thing that a decision waits for.
+                // If a broker is unreachable, report at once. This metadata may show that the
+                // broker has shut down, and a decision may be waiting only for that fact.
                 report_now |= !self.traffic_checks.is_empty();
             }
             Fact::Quorum(reading) => {
                 self.metadata_lags.note(at, reading);
-                // A failover may wait only until a broker forwards requests again.
+                // Report at once if the active controller can be reached again. The failover of an
+                // unreachable broker may be waiting only for that.
                 report_now |= !reached_controller && !self.traffic_checks.is_empty();
             }
             Fact::Offsets(reading) => {
@@ -148,8 +150,8 @@ impl BrokerTracker {
                     check.note(reading);
                     check.note_busy_logs(self.readings.replicas_of(reading.broker));
                 }
-                // A decision about an unreachable broker may wait only for a candidate's log end
-                // offset.
+                // If a broker is unreachable, report at once. The decision about it may be waiting
+                // only for the log end offset of a candidate for leader.
                 report_now |= !self.traffic_checks.is_empty();
             }
             Fact::LocalHealth(sample) => {
@@ -179,7 +181,8 @@ impl BrokerTracker {
         }
     }
 
-    /// Must be called regularly, because silence causes no observation.
+    /// Checks the timeouts, and returns the probes that are due. Must be called regularly, because
+    /// a silent broker causes no observation.
     pub fn tick(&mut self, now: Timestamp) -> TrackerUpdate {
         let before = self.current_state(now, AffectedBrokers::All);
         let metadata = self.readings.metadata();
@@ -211,7 +214,9 @@ impl BrokerTracker {
         }
     }
 
-    /// Requests log end offsets, unless the broker lags. A lagging broker has no client traffic.
+    /// Returns the probes that check whether clients still write to an unreachable broker. They
+    /// read the log end offsets of its partitions from the other brokers. No probe is sent if the
+    /// broker lags in the metadata log: it is then taken to have no client traffic.
     fn probe_client_traffic(&mut self, now: Timestamp) -> Vec<ProbeRequest> {
         let mut due = Vec::new();
         for (broker, check) in &mut self.traffic_checks {
@@ -271,11 +276,12 @@ impl BrokerTracker {
         }
     }
 
-    /// Makes a broker unknown, unless the error is a sign of a lost host, or may come from a proxy.
+    /// Handles a failed attempt to reach a broker. The broker's state becomes unknown, except for
+    /// two errors: one that suggests a lost host, and an early close, which may come from a proxy.
     ///
-    /// The DNS name or the route of a host can vanish with it. That counts as silence if this node
-    /// has reached the broker before, and still reaches another one. Otherwise the address may be
-    /// wrong, or this node may have lost its own network (invariant 5).
+    /// A host's DNS name or route can vanish when the host fails. Such an error is treated like a
+    /// silent broker if this node has reached the broker before, and still reaches another one. If
+    /// not, the address may be wrong, or this node may have lost its own network (invariant 5).
     fn note_probe_error(&mut self, at: Timestamp, broker: BrokerId, error: ProbeError) {
         let reaches_others = self
             .connections
@@ -562,7 +568,7 @@ impl BrokerTracker {
             .map_or(Duration::ZERO, BrokerConnection::usual_response_time)
     }
 
-    /// Returns whether the last irregularity of a broker was a long pause, and not a failure.
+    /// Returns whether a broker's most recent problem was only a long pause, and not a failure.
     pub fn was_late(&self, broker: BrokerId) -> bool {
         self.connections
             .get(&broker)

@@ -7,7 +7,8 @@ use nix::time::{ClockId, clock_gettime};
 
 use tanist_model::basics::time::Timestamp;
 
-/// The monotonic clock that goes on while the machine sleeps. On macOS, the ordinary one does.
+/// The monotonic clock that keeps running while the machine is suspended. On macOS,
+/// `CLOCK_MONOTONIC` already does that.
 #[cfg(target_os = "linux")]
 const CLOCK_WITH_SUSPEND: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(target_os = "macos")]
@@ -64,7 +65,8 @@ pub fn timestamp() -> Timestamp {
     Timestamp::default().plus(since_boot)
 }
 
-/// Converts an instant of the process's clock.
+/// Converts an `Instant` of the process's clock to a `Timestamp`, the time since the machine
+/// booted.
 pub fn timestamp_of(instant: Instant) -> Timestamp {
     let age = now().saturating_duration_since(instant);
     timestamp().minus(age)

@@ -1,8 +1,8 @@
 //! Ends the process if a task panics that Tanist cannot do without.
 //!
-//! tokio and threads only end the task itself. The node would then go on without observing a
-//! broker, for example, and its vote would be wrong. If the process ends, another node takes over,
-//! and systemd starts this one again.
+//! By default, a panic ends only its own tokio task or thread. The node would then go on without
+//! observing a broker, for example, and its vote would be wrong. If the process ends, another node
+//! takes over, and systemd starts this one again.
 
 use std::future::Future;
 

@@ -11,7 +11,7 @@ pub fn http_client(url: &str) -> ClientBuilder {
         .redirect(redirect::Policy::none())
         .retry(retry::never())
         .referer(false);
-    // Plain HTTP must work on machines without certificates.
+    // Load no root certificates for plain HTTP, so that it also works on machines that have none.
     if url.starts_with("http:") {
         builder.tls_certs_only([])
     } else {

@@ -13,13 +13,16 @@ use std::time::{Duration, Instant};
 
 use crate::clock;
 
-/// Room for thousands of lines, which outlasts a restart of the program that reads them.
+/// The most bytes of log lines that can wait to be written. That is thousands of lines, enough to
+/// bridge a restart of the program that reads standard error.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
-/// How long a process that ends waits for its log. It cannot be started again until then.
+/// How long an exiting process waits for its log to be written. The wait is short, because the node
+/// cannot be restarted until the process has ended.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Global like standard error itself, because any thread can panic and end the process.
+/// The queue for standard error. It is global, because any thread can panic and must then flush it
+/// before the process ends.
 static STANDARD_ERROR: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// Lines that wait to be written. If it is full, it drops the oldest ones.
@@ -38,7 +41,8 @@ struct Backlog {
     writing_since: Option<Instant>,
 }
 
-/// Starts the thread that writes to standard error. Messages of panics then take the same way.
+/// Starts the thread that writes to standard error. From then on, panic messages go through its
+/// queue too.
 pub fn start() -> io::Result<Arc<LogQueue>> {
     let queue = LogQueue::writing_to(io::stderr())?;
     let queue = STANDARD_ERROR.get_or_init(|| queue);
@@ -46,7 +50,8 @@ pub fn start() -> io::Result<Arc<LogQueue>> {
     // The default hook would wait for a blocked standard error forever.
     std::panic::set_hook(Box::new(move |panic| {
         queue.push(panic_message(panic).into_bytes());
-        // An abort may follow, after which no code runs.
+        // Write the message now, because the panic may be followed by an abort, after which no code
+        // runs.
         queue.wait_until_written();
     }));
     Ok(Arc::clone(queue))
@@ -107,7 +112,8 @@ impl LogQueue {
         Ok(queue)
     }
 
-    /// The writer releases this lock before it writes, so a blocked log blocks no caller.
+    /// Locks the queued lines. The writing thread releases this lock before it writes, so a blocked
+    /// standard error blocks no caller.
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -138,7 +144,8 @@ impl LogQueue {
                 }
             }
 
-            // While writes fail, each report would fail too, and cause the next one.
+            // Report dropped lines only when writing works again. Otherwise the warning would be
+            // dropped too, and would cause another warning.
             let dropped = self.backlog().dropped_lines;
             if is_working && dropped > reported {
                 tracing::warn!(
@@ -169,7 +176,8 @@ impl LogQueue {
     fn wait_until_written(&self) {
         let backlog = self.backlog();
 
-        // A node survives some panics. They must not each wait for a log that is long blocked.
+        // Shorten the wait by the time for which the current write has been blocked. A node
+        // survives some panics, and each of them would otherwise wait for the whole timeout.
         let blocked_for = backlog
             .writing_since
             .map_or(Duration::ZERO, |since| since.elapsed());
@@ -208,7 +216,8 @@ mod tests {
     const IS_CHILD: &str = "TANIST_TEST_LOG_QUEUE";
     const PATIENCE: Duration = Duration::from_secs(20);
 
-    /// More than a pipe, the thread and the queue can hold together.
+    /// The number of lines that the child process logs. It is more than a pipe, the writing thread
+    /// and the queue can hold together.
     const LINES: usize = 400;
 
     /// Runs a test again in a new process. That one logs too much while standard error is blocked,

@@ -1,8 +1,9 @@
 //! Writes down what the language model is asked about a plan that moves leaders.
 //!
-//! Names of topics, racks and listeners are counted and compared, but never copied: cluster users
-//! could hide instructions for the model in them. Only house rules need them (`rules.rs`). Brokers
-//! and nodes have numbers, so the model and people can call them the same.
+//! The question contains no names of topics, racks or listeners, because users of the cluster could
+//! hide instructions for the model in them. Only the check of house rules needs such names
+//! (`rules.rs`). Brokers and nodes are identified by numbers, so the model can use the same IDs as
+//! people do.
 //!
 //! Every list has a limit, so the question does not grow with the cluster.
 
@@ -71,7 +72,8 @@ pub fn hindsight(
         return Vec::new();
     };
 
-    // Log time stands still while Tanist has no trio leader.
+    // The real time may be longer, hence "at least" below: log time stands still while Tanist has
+    // no trio leader.
     let ago = duration_text(now.taken_at.since(decision.snapshot.taken_at));
     let mut statements = vec![match outcome {
         Some(status) => format!(

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tanist_model::failover::review::exam::ExamResult;
 use tanist_model::failover::review::{ProceedReason, Review, ReviewBrief, ReviewOutcome, RuleId};
 
-/// A model that supports tools looks this up.
+/// The exam's chat question. A model that supports tools calls one to find the answer.
 pub const CHAT_QUESTION: &str = "Is the cluster healthy right now?";
 
 /// A simulated plan for the model to review, with the answer that passes.

@@ -1,6 +1,7 @@
 //! Reads the model's reply.
 //!
-//! Only the verdict must be exact. A doubt is never dropped because of how it is explained.
+//! Only the verdict must have the exact format. If the model doubts a plan, its reply is accepted
+//! even if the explanation is malformed.
 
 use std::collections::BTreeSet;
 
@@ -24,11 +25,12 @@ const THOUGHTS_END: &str = "</think>";
 /// How many of the cited statements are kept.
 const CITED_MAX: usize = 3;
 
-/// At how many places a reply is looked for. Each attempt can read the rest of the text.
+/// At most this many `{` in the model's text are tried as the start of its JSON reply. The limit
+/// bounds the work, because each attempt can read the rest of the text.
 const OBJECTS_MAX: usize = 20;
 
-/// The reply as the model has written it. Many servers ignore the schema, so other fields can
-/// occur, and these can have any type.
+/// The reply as the model has written it. Many servers ignore the JSON schema, so unknown fields
+/// are allowed, and all fields but `verdict` can have any type.
 #[derive(Deserialize)]
 struct WrittenReply {
     #[serde(default)]
@@ -67,8 +69,9 @@ fn list_schema(ids: Value) -> Value {
     json!({ "type": "array", "items": { "type": "string", "enum": ids } })
 }
 
-/// Returns the model's reply if it is usable, whatever format the server promised. If the text has
-/// several replies, a doubt wins, and an approval counts only if it is the last word.
+/// Extracts the model's reply from `text`, without relying on the server to enforce the schema. If
+/// the text has several replies, one that doubts the plan wins. An approval is accepted only if it
+/// is the last reply.
 pub fn evaluate_reply(brief: &ReviewBrief, text: &str) -> ReviewAnswer {
     if text.len() > REPLY_BYTES_MAX {
         return ReviewAnswer::NoReview(NoReview::TooLarge);
@@ -113,7 +116,8 @@ fn validate(written: WrittenReply, brief: &ReviewBrief) -> Result<ModelReply, No
 
     let breaks = match &brief.rule_check {
         None => None,
-        // An approval counts only if the model has clearly looked at the rules.
+        // Accept an approval only with a valid list of broken rules, which may be empty. Without
+        // that list, the model may not have looked at the house rules.
         Some(check) if verdict == ReviewVerdict::Approve => {
             Some(broken_rules(&written.breaks, check)?)
         }
@@ -163,7 +167,8 @@ fn broken_rules(named: &Value, check: &RuleCheck) -> Result<BTreeSet<RuleId>, No
     Ok(broken)
 }
 
-/// Keeps the model's words, but not its layout, so that they cannot pose as lines of Tanist.
+/// Puts the model's text on one line and shortens it. With line breaks, parts of it could be
+/// mistaken for Tanist's own output.
 fn one_line(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     cut(words.join(" "), ASSESSMENT_CHARS_MAX)

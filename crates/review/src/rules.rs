@@ -1,5 +1,5 @@
-//! Decides which plans are held against the house rules, and what the language model learns about
-//! them for that.
+//! Decides which plans the language model checks against the house rules, and what it is told about
+//! a plan for that check.
 
 use super::reply::cut;
 use tanist_failover::policy::Policy;
@@ -12,14 +12,15 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_text::render::MINUTE_MS;
 use tanist_text::render::failover::house_rules::{change_description, leader_moves_description};
 
-/// The limits of the description of a plan.
+/// The most lines, and the most characters per line, in the description of a plan for the model.
 const PLAN_LINES_MAX: usize = 40;
 const LINE_CHARS_MAX: usize = 5_000;
 
-/// Returns how a plan that belongs to no change is held against the house rules. `None` if it is
-/// not.
+/// Returns as which kind of plan the model checks `plan` against the house rules, or `None` if the
+/// plan is exempt. For the steps of a change, see `change_checked_as`.
 ///
-/// An isolation frees clients that wait, and an undo is what a person has just asked for.
+/// An isolation is exempt because clients are waiting for it. An undo is exempt because a person
+/// has just asked for it.
 pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
     if policy.llm.rules.is_empty() || plan.isolated_broker().is_some() {
         return None;
@@ -35,10 +36,12 @@ pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
     }
 }
 
-/// The same for a change.
+/// Returns as which kind of plan the model checks `change` against the house rules, or `None` if
+/// the change is exempt.
 ///
-/// People must be able to stop Tanist and to correct a rule, so its own settings never wait for the
-/// model. Neither does its repair of lost replicas, because the partitions are at risk until then.
+/// Changes of Tanist's own settings are exempt, because people must always be able to stop Tanist
+/// and to correct a rule. Tanist's repair of lost replicas is exempt too, because the partitions
+/// are at risk until it has run.
 pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan> {
     if policy.llm.rules.is_empty() || change.plan.tanist_setting().is_some() {
         return None;
@@ -53,7 +56,7 @@ pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan
     }
 }
 
-/// Returns what the model needs to hold a plan against the house rules. `None` if
+/// Returns the input for the model's check of a plan against the house rules. Returns `None` if
 /// [`plan_checked_as`] exempts the plan. `wall_ms` is in milliseconds since 1970 UTC.
 pub(super) fn plan_rule_check(
     plan: &Plan,
@@ -70,9 +73,9 @@ pub(super) fn plan_rule_check(
     )))
 }
 
-/// Returns what the model needs to hold a change against the house rules and the reason given for
-/// it. `None` if [`change_checked_as`] exempts the change. `wall_ms` is in milliseconds since 1970
-/// UTC.
+/// Returns the input for the model's check of a change against the house rules, and against the
+/// reason that its requester has given. Returns `None` if [`change_checked_as`] exempts the change.
+/// `wall_ms` is in milliseconds since 1970 UTC.
 pub(super) fn change_rule_check(
     change: &Change,
     metadata: &ClusterMetadata,
@@ -92,7 +95,8 @@ pub(super) fn change_rule_check(
     }))
 }
 
-/// The time has whole minutes, so that a request soon after its preview has the same prompt.
+/// Builds the input for a check against the house rules. The time is rounded down to whole minutes,
+/// so that a change that is requested soon after its preview gets the same prompt.
 fn rule_check(subject: CheckedPlan, plan: Vec<String>, policy: &Policy, wall_ms: u64) -> RuleCheck {
     let wall_ms = wall_ms - wall_ms % MINUTE_MS;
     RuleCheck {
@@ -104,7 +108,8 @@ fn rule_check(subject: CheckedPlan, plan: Vec<String>, policy: &Policy, wall_ms:
     }
 }
 
-/// Lists of brokers and their racks have no limit of their own. The model is told of each cut.
+/// Shortens the description of a plan, whose lists of brokers and racks can have any length. Each
+/// cut is marked, so that the model knows about it.
 fn limited(mut lines: Vec<String>) -> Vec<String> {
     if lines.len() > PLAN_LINES_MAX {
         lines.truncate(PLAN_LINES_MAX);

@@ -1,9 +1,9 @@
 //! The audit store: a copy of all records in sled, which can always be rebuilt from the Raft log or
 //! from another node.
 //!
-//! The store is checked completely when it is opened. If it is damaged, or lacks records that redb
-//! knows to be stored, its folder is moved away and replaced by an empty store. [`OpenedStore`]
-//! reports this, and the caller appends the records again.
+//! The store is checked completely when it is opened. It is replaced by an empty store if it is
+//! damaged, or if it ends before the last head that was written to redb (the Raft store). The old
+//! folder is moved away. [`OpenedStore`] reports this, and the caller appends the records again.
 //!
 //! A record counts as stored only after [`AuditStore::checkpoint`] has returned a head at or after
 //! it *and* the caller has written this head to redb. Only then may the record be deleted from the
@@ -193,7 +193,8 @@ impl AuditStore {
         self.options.identity.node
     }
 
-    /// Returns the head after a record. `None` if the store does not know its hash.
+    /// Returns the head that the chain had after the record `index`: that index with its hash.
+    /// Returns `None` if the store does not know the hash.
     pub async fn head_at(&self, index: RecordIndex) -> Result<Option<ChainHead>, AuditError> {
         self.call(move |service| service.with(|history| history.head_at(index)))
             .await
@@ -211,7 +212,8 @@ impl AuditStore {
             .await
     }
 
-    /// Gives up the records of a gap, syncs the store and returns its head.
+    /// Marks a range of records as a gap, so that the store no longer has or expects them. Syncs
+    /// the store and returns its head.
     ///
     /// Errors: [`AuditError::Conflict`] if the ends of the gap do not fit the stored records.
     pub async fn add_gap(&self, gap: AuditGap) -> Result<ChainHead, AuditError> {
@@ -219,14 +221,15 @@ impl AuditStore {
             .await
     }
 
-    /// Deletes some of the records that are left in gaps, and returns their number.
+    /// Deletes a limited number of records that lie in gaps but are still on the disk. Returns how
+    /// many it has deleted.
     pub async fn sweep(&self) -> Result<usize, AuditError> {
         self.call(|service| service.write(0, |history| history.sweep()))
             .await
     }
 
-    /// Reads the whole history and checks that it is a chain, in which a record names each gap.
-    /// Otherwise returns the first wrong record.
+    /// Reads the whole audit log and checks its hash chain. Each gap must also be declared by an
+    /// audit record. If a check fails, the result names the first wrong record.
     pub async fn verify(&self) -> Result<ChainCheck, AuditError> {
         let mut head = ChainHead::GENESIS;
         let mut unrecorded = Vec::new();

@@ -14,8 +14,9 @@ use jiff::tz::TimeZone;
 use tanist_model::answer::event::ClusterEvent;
 use tanist_monitor::events::ClusterState;
 
-/// The oldest file is deleted when all files together are too large. So a single file must be much
-/// smaller.
+/// A new file begins when the current one reaches the total size limit divided by this number.
+/// Space is freed by deleting the oldest file, so each file must hold only a small part of the
+/// events.
 const FILES_MIN: u64 = 10;
 
 const EXTENSION: &str = "ndjson";
@@ -64,7 +65,8 @@ impl EventFiles {
             None => self.dir.join(format!("{}.{EXTENSION}", file_name(now_ms))),
         };
 
-        // If the last write was incomplete, the line break ends its line.
+        // If the last write was incomplete, begin with a line break, so that the first new event
+        // does not continue the broken line.
         let mut lines = if path.exists() && !ends_with_line_break(&path)? {
             b"\n".to_vec()
         } else {
@@ -90,8 +92,8 @@ impl EventFiles {
         mut take: impl FnMut(ClusterEvent),
     ) -> io::Result<Option<u64>> {
         let files = self.files()?;
-        // A file may contain newer events than its name says, but none that are newer than the next
-        // file.
+        // Begin with the last file that starts at or before `from_ms`. A file's name has the time
+        // of its first event, and its events go on until the next file begins.
         let first = files
             .iter()
             .rposition(|file| file.first_ms <= from_ms)
@@ -109,7 +111,8 @@ impl EventFiles {
         Ok(files.first().map(|file| file.first_ms))
     }
 
-    /// Stores the state to which the next start compares the cluster.
+    /// Stores the cluster's current state. After a restart, the node compares the cluster with it
+    /// to find the changes that it has missed.
     pub fn save_state(&self, wall_ms: u64, state: &ClusterState) -> io::Result<()> {
         std::fs::create_dir_all(&self.dir)?;
         let new = self.dir.join(format!("{STATE_FILE}.new"));

@@ -115,8 +115,9 @@ impl RaftStore {
         self.store_id
     }
 
-    /// Reads the state from which a peer starts, with at most `bytes_max` of entries before the
-    /// snapshot. The peer checks whether the state is consistent.
+    /// Reads the state from which this node's Raft peer starts. It has all log entries after the
+    /// snapshot. Earlier entries are included as long as the total stays within `bytes_max`. The
+    /// peer checks whether the state is consistent.
     pub fn recover(&self, bytes_max: u64) -> Result<RecoveredState, StoreError> {
         let failed = |error: redb::Error| StoreError::redb(&self.dir, "reading the log", error);
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;

@@ -1,4 +1,5 @@
-//! The actions that texts offer. Each has its command and the request that does the same.
+//! The actions that Tanist's messages offer to the reader. Each has a command for the terminal, and
+//! the equivalent request for a button on the web page.
 //!
 //! A test in `src/command_language/arguments.rs` reads each command with the parser of the command
 //! line, and compares the two.
@@ -25,10 +26,11 @@ use tanist_model::operator::query::{
 use tanist_model::operator::question::{Detail, WhyQuestion};
 use tanist_model::operator::request::RequestBody;
 
-/// How many partitions a list has that people have not asked to be longer.
+/// How many partitions a list shows by default.
 pub const LISTED_PARTITIONS: u32 = 20;
 
-/// A command of another program, or one that people must complete.
+/// Offers a command without a request that a button could send. This is for commands of other
+/// programs, and for those that the reader must complete.
 pub fn command(command: impl Into<String>) -> Text {
     Text::action(Action {
         command: command.into(),
@@ -36,7 +38,7 @@ pub fn command(command: impl Into<String>) -> Text {
     })
 }
 
-/// Kafka's tool gives a reassignment other brokers.
+/// Offers Kafka's own command for changing the target brokers of a running reassignment.
 pub fn reassign_by_hand() -> Text {
     command(
         "kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
@@ -44,8 +46,9 @@ pub fn reassign_by_hand() -> Text {
     )
 }
 
-/// Kafka's tool removes the replication throttle of these topics. It deletes one setting at a time,
-/// because some releases refuse the whole command if the topic lacks one of them.
+/// Offers Kafka's own command for removing the replication throttle of these topics. The command
+/// deletes one setting at a time, because some releases refuse a whole request if the topic lacks
+/// one of its settings.
 pub fn lift_throttle(topics: &[&str]) -> Text {
     let lift = |topic: &str| {
         format!(
@@ -130,7 +133,8 @@ pub fn partitions(problem: Option<PartitionProblem>) -> Text {
     )
 }
 
-/// Shows a group. If a shell would change its name, shows all groups instead.
+/// Offers `tanist groups` for one consumer group. If its name would need quoting in a shell, or
+/// looks like an option, offers the list of all groups instead.
 pub fn group(name: &str) -> Text {
     if shell_word(name) != name || name.starts_with('-') {
         return tanist("groups", RequestBody::Groups(GroupQuery::default()));
@@ -147,7 +151,7 @@ pub fn why(incident: IncidentId) -> Text {
     ask_why(&incident.to_string())
 }
 
-/// `question` is what people would type after `tanist why`.
+/// Offers `tanist why` with `question` as its arguments.
 pub fn ask_why(question: &str) -> Text {
     let request = question
         .parse::<WhyQuestion>()
@@ -156,7 +160,8 @@ pub fn ask_why(question: &str) -> Text {
     tanist(&format!("why {}", escape(question)), request)
 }
 
-/// Asks again for the long answer. `question` is that of an explanation, and begins with "why".
+/// Offers to repeat a `tanist why` with `--details`. `question` is the original question, including
+/// the word "why".
 pub fn more_details(question: &str) -> Text {
     let asked = question.parse::<WhyQuestion>().ok();
     let request = asked.map(|asked| RequestBody::Why {
@@ -344,7 +349,7 @@ pub fn resume_change(change: ChangeId) -> Text {
     )
 }
 
-/// Requests a change.
+/// Offers the command that requests a change.
 pub fn change(request: &ChangeRequest) -> Text {
     let needs_file = matches!(request, ChangeRequest::Reassign { .. });
     let propose =
@@ -352,13 +357,14 @@ pub fn change(request: &ChangeRequest) -> Text {
     tanist(&request_words(request), propose)
 }
 
-/// Shows what a change would do.
+/// Offers the dry run of a change, which shows what it would do.
 pub fn preview(request: ChangeRequest) -> Text {
     let words = format!("{} --dry-run", request_words(&request));
     tanist(&words, RequestBody::Change(ChangeCommand::preview(request)))
 }
 
-/// Requests a change of one of Tanist's own settings. `None` returns to the settings files.
+/// Offers the command that changes one of Tanist's own settings. With `None` as the value, the
+/// value from the settings files applies again.
 pub fn set(name: &str, value: Option<&str>) -> Text {
     change(&ChangeRequest::TanistSetting {
         name: name.to_owned(),
@@ -375,7 +381,8 @@ pub fn balance(what: BalanceGoal) -> Text {
     })
 }
 
-/// Like [`balance`] of the leaders, which is the default.
+/// Offers `tanist change balance` without options. It does the same as [`balance`] for leaders,
+/// because leaders are the command's default.
 pub fn balance_leaders() -> Text {
     let request = ChangeRequest::Balance {
         what: BalanceGoal::Leaders,

@@ -1,9 +1,10 @@
-//! Understands sentences of operators: [`understand`] turns each into `tanist` commands, or into a
-//! question back.
+//! Interprets the sentences that operators type into the chat. [`understand`] turns each into
+//! `tanist` commands, or into a request for clarification.
 //!
-//! It compares them with the known sentences in `sentences.toml`. A question gets the answer of the
-//! most similar one at once. A change is requested only if its sentence is known word for word.
-//! Otherwise, the operator chooses from the most similar commands.
+//! Each sentence is compared with the known sentences in `sentences.toml`. For a question, the
+//! command of the most similar known sentence runs at once. A change is requested only if the
+//! sentence matches a known one word for word. If it does not, the operator chooses from the most
+//! similar commands.
 
 mod counts;
 mod memory;
@@ -25,11 +26,11 @@ use memory::{
 use tanist_model::operator::chat::{Clarification, Focus, Interpretation, Meaning, Sentence};
 use things::{Item, Kind, Reading, Thing, items, tokens};
 
-/// This many commands are offered.
+/// The chat offers at most this many commands to choose from.
 const CHOICES_MAX: usize = 3;
 
-/// An order that changes nothing is carried out at once if it is this similar to a known one, in
-/// thousandths.
+/// An imperative sentence for a read-only command runs at once if it is at least this similar to a
+/// known sentence, in thousandths.
 const CLEAR_SIMILARITY: u32 = 200;
 
 /// Below this similarity, the answer says that it is a guess.
@@ -41,7 +42,8 @@ const QUESTION_WORDS: [&str; 19] = [
     "did", "does", "has", "have", "will", "any", "anything",
 ];
 
-/// These words can stand before them.
+/// Words that are skipped at the start of a sentence, before the chat looks for one of
+/// `QUESTION_WORDS`.
 const OPENINGS: [&str; 8] = ["please", "hey", "so", "and", "ok", "tell", "show", "me"];
 
 /// A sentence with one of these words may ask for the opposite of a change, so it gets only
@@ -59,7 +61,7 @@ const DOUBTS: [&str; 10] = [
     "without",
 ];
 
-/// What a sentence may lead to.
+/// Whether a sentence is an order or a question. This decides whether it may lead to a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mood {
     /// "Drain b4", "can you drain b4?"
@@ -70,7 +72,8 @@ enum Mood {
     Question,
 }
 
-/// What a sentence refers to apart from its own words.
+/// The context in which a sentence is interpreted: the cluster's names, the previous sentence and
+/// the time.
 #[derive(Debug, Clone, Copy)]
 pub struct Context<'a> {
     pub names: &'a Names,
@@ -134,7 +137,8 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     }
 
     let guesses = readings.iter().map(|items| (memory.similar(items), items));
-    // Of equally good ones, the first counts.
+    // Choose the reading of the sentence that is most similar to a known sentence. In a tie, the
+    // first one wins.
     let best = guesses.reduce(|best, other| {
         if similarity(&best.0) < similarity(&other.0) {
             other
@@ -157,7 +161,8 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     }
 
     let mut guesses = best_first(guesses);
-    // Similar sentences would lead to another setting, or to another value.
+    // If the sentence names a setting, never guess a change: a similar known sentence could be
+    // about another setting or another value. Ask the operator to rephrase it instead.
     if let Some(name) = readings.iter().find_map(|items| setting::named(items)) {
         let wants_change = guesses.first().is_none_or(|best| {
             best.is_change
@@ -173,7 +178,9 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     guessed(&guesses, mood, focus(whole, context.focus))
 }
 
-/// People often tell their situation before or after their wish. It may name what the wish is about.
+/// Returns guesses for each clause of a sentence on its own, because people often describe their
+/// situation before or after their request. A clause borrows the kinds of names that it lacks from
+/// the whole sentence, because the description may name the topic or the broker.
 fn guesses_of_clauses(
     sentence: &str,
     whole: &[Item],
@@ -225,7 +232,7 @@ fn with_last_topic(mut items: Vec<Item>, memory: &Memory, focus: &Focus) -> Opti
         Item::Word(word) => memory.knows(word),
         Item::Thing(thing) => thing.kind == Kind::Number,
     });
-    // A number alone was meant for a list of choices.
+    // Do not add the topic to a lone number: it was meant as the answer to a list of choices.
     if !names_nothing || items.len() < 2 || counts::counts(&items, memory).is_empty() {
         return None;
     }
@@ -293,7 +300,7 @@ fn mood(sentence: &Sentence, words: &[String]) -> Mood {
             .any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))
     };
 
-    // "What's" and "why'd" count, too.
+    // Cut the first word at an apostrophe, so that "what's" and "why'd" are question words too.
     let first = words
         .iter()
         .find(|word| !OPENINGS.contains(&word.as_str()))
@@ -344,8 +351,9 @@ fn exact_meaning(memory: &Memory, items: &[Item], mood: Mood) -> Option<Meaning>
     }))
 }
 
-/// Answers with the best guess if that changes nothing, and offers the others below. Otherwise,
-/// offers all of them.
+/// Turns the guesses into an interpretation. If the best guess changes nothing, its command runs,
+/// and the close alternatives are offered with it. If not, the operator is asked to choose from the
+/// best guesses.
 fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
     let Some((first, rest)) = guesses.split_first() else {
         return Interpretation::of(Meaning::NotUnderstood, focus);
@@ -370,7 +378,8 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
         };
     }
 
-    // A request for more partitions is also similar to one for fewer, which gets an explanation.
+    // Leave out the explanation if the best guess adds partitions. Such a sentence also resembles a
+    // request for fewer partitions, and the explanation for that would not fit.
     let adds_partitions = matches!(&first.meaning, GuessedMeaning::Command(best) if best.starts_with("change partitions"));
     let mut text = String::new();
     let mut choices = Vec::new();

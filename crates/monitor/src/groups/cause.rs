@@ -1,5 +1,5 @@
-//! Finds out why a group is behind. Wrong blame is worse than none, so Kafka is ruled out before a
-//! consumer is named, and each cause needs evidence of its own.
+//! Finds out why a consumer group is behind. A wrong cause is worse than none. So Tanist rules out
+//! Kafka before it blames a consumer, and it names a cause only if it has evidence for that cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,8 @@ use tanist_observe::partition_health::FreshFailures;
 /// A broker that needs this long for a ping slows its consumers down.
 const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 
-/// The rates of a group still show a slow broker for this long after it has recovered.
+/// For this long after a broker was slow, Tanist does not blame a group's lag on its clients. The
+/// group's measured rates still include the time in which the broker was slow.
 const SLOWNESS_KEPT_FOR: Duration = Duration::from_mins(3);
 
 /// A hot partition receives this many times the mean of the other partitions of its topic.
@@ -31,7 +32,7 @@ const KAFKA_UNCLEAR: LagCause = LagCause::Unknown(MissingEvidence::KafkaUnclear)
 /// How quickly the brokers respond to pings.
 #[derive(Debug, Default)]
 pub(super) struct Pings {
-    /// The counts at the last reading.
+    /// The histogram of each broker's response times, as it was at the last reading.
     counts: BTreeMap<BrokerId, DurationCounts>,
     /// The mean response time between the last two readings. Brokers without a response are
     /// missing.
@@ -53,7 +54,9 @@ pub(super) struct KafkaHealth<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CoordinatorState {
     Works,
-    /// It has the only in-sync replica, and Tanist may not read `min.insync.replicas`.
+    /// The coordinator has the only in-sync replica of the group's partition of
+    /// `__consumer_offsets`. That may be too few for commits, but Tanist may not read
+    /// `min.insync.replicas`.
     MayRefuseCommits,
     RefusesCommits,
     Unavailable(Option<BrokerId>),
@@ -96,7 +99,8 @@ impl<'a> KafkaHealth<'a> {
         }
     }
 
-    /// `last_known` is the broker that has last listed the group.
+    /// Returns whether the group's coordinator responds and can store commits. `last_known` is the
+    /// broker that last listed the group. It is used if the metadata does not show the coordinator.
     pub(super) fn coordinator_state(&self, group: &str, last_known: BrokerId) -> CoordinatorState {
         let metadata = &self.context.metadata;
         let id = self.offsets_topic.and_then(|(topic, count)| {
@@ -153,8 +157,8 @@ pub(super) fn offsets_partition(group: &str, partitions: i32) -> Option<i32> {
 }
 
 impl Group {
-    /// Returns why the group does not keep up, or why this is not known. `None` if it keeps up, or
-    /// has no partitions.
+    /// Returns why the group is behind, or why Tanist cannot tell. Returns `None` if the group
+    /// keeps up, or has no partitions.
     pub(super) fn diagnose(
         &self,
         coordinator: CoordinatorState,
@@ -190,8 +194,8 @@ impl Group {
         })
     }
 
-    /// Returns a partition that keeps Tanist from saying that the group keeps up, with its member
-    /// and the reason.
+    /// Returns a partition in which Tanist cannot tell whether the group keeps up, the index of the
+    /// member that reads it, and the evidence that is missing.
     fn missing_evidence(&self) -> Option<(&PartitionId, Option<usize>, MissingEvidence)> {
         let uncommitted = self
             .uncommitted
@@ -232,7 +236,8 @@ impl Group {
             (CoordinatorState::Unavailable(broker), _) if self.misses >= MISSES_MIN => {
                 LagCause::NoCoordinator(broker)
             }
-            // If the group still commits, only Tanist may fail to reach the leader.
+            // Tanist cannot read the partition's offsets, but the group still commits. So the
+            // leader may be unreachable only for Tanist.
             _ if worst.misses >= MISSES_MIN && still_commits && kafka.leader(id).is_some() => {
                 KAFKA_UNCLEAR
             }
@@ -285,7 +290,8 @@ impl Group {
             return Some((id, oldest));
         }
 
-        // A busy partition delays the others of its member too.
+        // A busy partition also delays the other partitions of the same member. So among that
+        // member's late partitions, choose the one with the most unread records.
         let is_late_too =
             |other: &Position| other.progress.lag.time >= oldest.progress.lag.time / 2;
         let of_member = self
@@ -306,7 +312,9 @@ impl Group {
     /// Returns whether Tanist sees no consumer for a partition.
     pub(super) fn lacks_reader(&self, id: &PartitionId) -> bool {
         match self.membership.state {
-            // A tool can have set the offsets of a group that has had members.
+            // In an empty group, new commits show consumers that assign partitions to themselves.
+            // If the group's consumers used to subscribe, one such commit may come from a tool, so
+            // two are needed.
             GroupState::Empty => self.commits_without_members <= u8::from(self.subscribes),
             GroupState::Rebalancing | GroupState::Stable => {
                 matches!(self.membership.readers(id.topic), Some(Readers::LostAt(_)))
@@ -314,7 +322,8 @@ impl Group {
         }
     }
 
-    /// A consumer that has only just gone may be restarting.
+    /// Returns the cause of the lag in a partition that has no consumer. The cause stays unknown if
+    /// the consumer has only just left, because it may be restarting.
     fn cause_without_reader(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
         let has_lasted = |since: Timestamp| now.since(since) >= TOLERANCE_MIN;
         match (
@@ -343,8 +352,8 @@ impl Group {
         }
     }
 
-    /// Returns whether the group keeps up with the partitions of fast brokers, and is behind only
-    /// with those of this one.
+    /// Returns whether the group is behind only in partitions that `broker` leads, and also reads a
+    /// partition whose leader responds quickly.
     fn lags_only_on(&self, broker: BrokerId, kafka: &KafkaHealth<'_>) -> bool {
         let is_fast = |id| {
             kafka
@@ -413,8 +422,8 @@ impl Group {
         } else if self.tolerance.time() <= last_commit.since(worst.waiting_since)
             && !newest.progress.is_behind
         {
-            // A member that is merely slow can also work on one partition for minutes, but that one
-            // is then behind too.
+            // The member is stuck in this partition, because it commits in another one and keeps up
+            // there. A member that is merely slow would be behind in that other partition too.
             LagCause::StuckPartition {
                 since_wall_ms: wall_ms(worst.unchanged_since()),
             }
@@ -437,7 +446,8 @@ impl Group {
             .and_then(|count| sum.checked_div(count));
         let before = worst.kept_up_with_per_min;
 
-        // If the consumer is slower than it was, more traffic is not the reason.
+        // Blame the producers' traffic only if the consumer still reads about as fast as when it
+        // kept up.
         if before.is_none_or(|before| rates.read_per_min >= before - before / 5) {
             if mean.is_some_and(|mean| mean.saturating_mul(HOT_FACTOR) <= rates.written_per_min) {
                 return LagCause::HotPartition;

@@ -10,14 +10,16 @@ use tanist_model::basics::time::Timestamp;
 /// For how long a rebalance is remembered.
 const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);
 
-/// A group keeps rebalancing if this many recent readings have shown it. One restart of a member
-/// can appear in three.
+/// A group is said to keep rebalancing if this many recent readings have shown a rebalance. One
+/// restart of a member can already appear in three readings.
 const REBALANCES_MIN: usize = 4;
 
-/// After the first end, two whole runs without a commit are hardly a deployment.
+/// A group is in a crash loop if it has become empty this many times without a commit in between.
+/// Its consumers have then started and stopped twice, which a deployment hardly ever does.
 const CRASH_LOOP_ENDS: usize = 3;
 
-/// Kubernetes waits up to five minutes before it starts a container again.
+/// A crash loop is over when the group has neither become empty nor got its first member for this
+/// long. Kubernetes waits up to five minutes before it starts a container again.
 const CRASH_LOOP_PAUSE_MAX: Duration = Duration::from_mins(6);
 
 #[derive(Debug, Default)]
@@ -30,30 +32,36 @@ pub(super) struct Membership {
     /// The members of the last complete assignment by their IDs, with all topics that each has ever
     /// had.
     topics_of_members: BTreeMap<String, BTreeSet<TopicId>>,
-    /// The recent readings that showed a rebalance or other members, oldest first.
+    /// The times of the recent readings that showed a rebalance or a change of members, oldest
+    /// first.
     rebalances: Vec<Timestamp>,
     /// The last times at which the group became empty, oldest first.
     ends: Vec<Timestamp>,
-    /// When it last became empty, or got its first member.
+    /// When the group last became empty, or got its first member.
     turned_at: Timestamp,
 }
 
-/// Who reads a topic. Kafka keeps the offsets of a topic that a group has left, so only the members
-/// show the difference between that and a consumer that has died.
+/// Whether the members of a group still read a topic. Kafka keeps a group's offsets after it
+/// unsubscribes, so only the members show whether the group has left the topic or its consumer has
+/// died.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readers {
     Members,
-    /// A member that read it is still there, so it has changed its subscription.
+    /// The group has unsubscribed: no member reads the topic, but one that used to read it is still
+    /// in the group.
     Unsubscribed,
-    /// Its members have gone while others go on, and they never read one of the others' topics.
+    /// The topic lost its consumers at this time. They have left the group while other members
+    /// stay, and they never read any topic that the group still reads.
     LostAt(Timestamp),
-    /// Tanist has never seen its members, or new ones have taken their place, as after a
+    /// Since this time no member reads the topic, and the group may have left it on purpose. Tanist
+    /// has never seen a member read it, or new members have replaced those that did, as after a
     /// deployment.
     MayHaveLeftAt(Timestamp),
 }
 
 impl Membership {
-    /// Notes a reading. `topics` are all that the group has assignments or commits in.
+    /// Notes one reading of the group. `topics` are all topics in which the group has assignments
+    /// or commits.
     pub(super) fn note(
         &mut self,
         state: GroupState,
@@ -167,14 +175,15 @@ impl Membership {
             .is_some_and(|at| now.since(*at) < time)
     }
 
-    /// If all members have gone in between, this may be the beginning of a crash loop instead.
+    /// Returns whether the group has rebalanced repeatedly of late. Returns `false` if it became
+    /// empty during that time, because that may be the beginning of a crash loop instead.
     pub(super) fn keeps_rebalancing(&self) -> bool {
         self.rebalances.len() >= REBALANCES_MIN
             && self.emptied_at() < self.rebalances.first().copied()
     }
 
-    /// Returns whether consumers keep starting and ending without a commit, while a record waits
-    /// that was written at this time.
+    /// Returns whether the group's consumers keep starting and stopping without a commit, although
+    /// they have a record to read. `written_at` is when the oldest unread record was written.
     pub(super) fn is_in_crash_loop(
         &self,
         last_commit: Option<Timestamp>,

@@ -1,4 +1,4 @@
-//! How one group gets on in one partition.
+//! The progress of one consumer group in one partition: its commit, its lag and its rates.
 
 use std::time::Duration;
 
@@ -10,13 +10,15 @@ use tanist_model::answer::replication::Lag;
 use tanist_model::basics::ids::Offset;
 use tanist_model::basics::time::Timestamp;
 
-/// A smaller lag never counts as behind.
+/// A group whose lag is shorter than this is never reported as behind.
 pub(super) const TOLERANCE_MIN: Duration = Duration::from_mins(1);
 
-/// Hardly any program commits less often than this.
+/// The longest time between two commits that Tanist expects of a healthy consumer. Hardly any
+/// program commits less often.
 pub(super) const COMMIT_INTERVAL_MAX: Duration = Duration::from_mins(10);
 
-/// The markers of this many transactions can stand between a commit and an open transaction.
+/// A group that waits for an open transaction can have its commit a few offsets before it, because
+/// the markers of other transactions lie in between. Tanist assumes fewer markers than this.
 const MARKERS_MAX: u64 = 10;
 
 /// Rates are measured over at least this time.
@@ -32,9 +34,10 @@ pub(super) struct Tolerance {
 #[derive(Debug, Default)]
 pub(super) struct Position {
     pub(super) commit: Commit,
-    /// The last range that could be read.
+    /// The partition's readable offsets, from the last reading to which its leader responded.
     pub(super) range: Option<LogRange>,
-    /// How many readings in a row have lacked the range.
+    /// How many readings in a row have lacked the partition's offsets, because its leader did not
+    /// respond.
     pub(super) misses: u8,
     /// The index of the member that reads the partition.
     pub(super) owner: Option<usize>,
@@ -46,19 +49,20 @@ pub(super) struct Position {
     pub(super) doubt: Option<MissingEvidence>,
     /// The last reading that showed a new commit.
     pub(super) moved_at: Option<Timestamp>,
-    /// Since when Kafka has offered records without a commit.
+    /// Since when the group has had records to read, and has not committed.
     pub(super) waiting_since: Timestamp,
     /// When the commit last went back.
     pub(super) reset_at: Option<Timestamp>,
-    /// What the producers wrote when the group last kept up.
+    /// How many records per minute the producers wrote when the group last kept up.
     pub(super) kept_up_with_per_min: Option<u64>,
     first_seen_at: Timestamp,
-    /// The oldest unread offset and when it was written. It is kept, because the history of a log
-    /// gets coarser with time.
+    /// The oldest unread offset, and when it was written. The time is stored here because a later
+    /// estimate would be less exact: `LeaderLog` keeps fewer of its positions as they age.
     written_at: Option<(Offset, Timestamp)>,
     /// How long records have waited for each of the last two commits.
     waits: [Option<Duration>; 2],
-    /// The beginnings of the present window for rates and of the next one.
+    /// Two samples of the offsets, for measuring rates: one from the start of the current window,
+    /// and one that will start the next window.
     samples: Option<[Sample; 2]>,
 }
 
@@ -78,7 +82,8 @@ struct Sample {
 }
 
 impl Tolerance {
-    /// Takes the shorter of the last two waits, so that one outage does not become the measure.
+    /// Derives a group's usual wait for a commit from its partitions. In each partition, it takes
+    /// the shorter of the last two waits, so that one outage is not taken as usual.
     pub(super) fn of<'a>(positions: impl Iterator<Item = &'a Position>) -> Self {
         let usual = |position: &Position| match position.waits {
             [Some(last), Some(before)] => Some(last.min(before)),
@@ -92,7 +97,8 @@ impl Tolerance {
         }
     }
 
-    /// Assumes at first that the group commits once a minute, as Kafka Connect does.
+    /// Returns the lag from which the group is behind: twice its usual wait for a commit. Until
+    /// that wait is known, it assumes one commit a minute, as Kafka Connect makes.
     pub(super) fn time(self) -> Duration {
         self.usual_wait
             .unwrap_or(TOLERANCE_MIN)
@@ -135,8 +141,8 @@ impl Position {
         })
     }
 
-    /// Returns whether records wait, and the oldest one that the group has not read still exists
-    /// and is younger than this.
+    /// Returns whether the group has unread records, and the oldest of them is younger than `age`
+    /// and has not been deleted.
     pub(super) fn has_records_younger_than(&self, age: Duration) -> bool {
         let is_kept = self
             .range
@@ -144,8 +150,9 @@ impl Position {
         self.unread != Unread::Nothing && is_kept && self.progress.lag.time < age
     }
 
-    /// Returns the records that a new commit passes over or returns to. `start` is where the log
-    /// begins now, and `is_set` says that no consumer has sent the commit.
+    /// Returns how many records the commit `new` skips or goes back over, for each kind of jump.
+    /// `start` is the current log start offset. `is_set` says that a tool has set the offset, and
+    /// not a consumer.
     pub(super) fn jumps_to(
         &self,
         new: Offset,
@@ -153,8 +160,9 @@ impl Position {
         is_set: bool,
     ) -> impl Iterator<Item = (JumpKind, u64)> + use<> {
         let old = self.commit.offset;
-        // The group has read some records since the last reading, so only a large gap shows that it
-        // has lost the race.
+        // The log may now start after the old commit, although the group read those records since
+        // the last reading. Assume that Kafka deleted them first only if they are more than the
+        // group reads in a minute.
         let has_lost_race = |start: &Offset| {
             let gap = start.0.saturating_sub(old.0);
             self.progress.is_behind
@@ -197,7 +205,8 @@ impl Position {
             .filter(|(_, records)| *records > 0)
     }
 
-    /// Forgets the wait and the rates until now, because the group could not read or commit.
+    /// Restarts the wait for the next commit, and forgets the measured rates. This is for a group
+    /// that could not read or commit, so that its consumers are not blamed for the delay.
     fn excuse_delay(&mut self, now: Timestamp) {
         self.waiting_since = now;
         self.samples = None;
@@ -243,7 +252,8 @@ impl Position {
         } else {
             let oldest = self.evidence.oldest_unread(committed, range, transactions);
             let known = self.written_at.filter(|(offset, _)| *offset == oldest);
-            // If it was only a marker that waited, the wait begins now.
+            // The oldest unread offset has changed without a commit, so the earlier one was
+            // probably a transaction marker. The group has had records to read only since now.
             if !has_moved && self.written_at.is_some() && known.is_none() && range.start < oldest {
                 self.waiting_since = now;
             }
@@ -259,7 +269,7 @@ impl Position {
             self.progress.is_lower_bound = self.written_at.is_none();
         }
 
-        // Between two commits, the group would seem slower than it is.
+        // Avoid measuring the rates between two commits: the group would seem slower than it is.
         if has_moved
             || has_read_all
             || self.samples.is_none()
@@ -279,7 +289,8 @@ impl Position {
             self.reset_at = Some(now);
         }
 
-        // The rates during a standstill say nothing about the group's speed after it.
+        // Forget the rates after a reset of the offset or a long time without a commit. They say
+        // nothing about the group's speed from now on.
         if was_reset
             || self.progress.is_behind && tolerance.time() <= now.since(self.unchanged_since())
         {
@@ -287,7 +298,7 @@ impl Position {
             self.progress.rates = None;
         }
 
-        // Tanist has seen only a part of the first wait.
+        // Do not record the wait for the first commit, because it began before Tanist watched.
         if self.moved_at.is_some() {
             let [last, _] = self.waits;
             self.waits = [Some(now.since(self.waiting_since)), last];
@@ -318,8 +329,8 @@ impl Position {
         }
     }
 
-    /// Decides whether the partition is behind. With a doubt, it is neither behind nor known to
-    /// keep up.
+    /// Decides whether the group is behind in this partition. If evidence is missing, this sets
+    /// `doubt`, and the group is reported neither as behind nor as keeping up.
     pub(super) fn judge(
         &mut self,
         reader: Reader,
@@ -332,7 +343,8 @@ impl Position {
         }
 
         let is_late = tolerance.time() <= self.progress.lag.time;
-        // A consumer that runs is only accused if it certainly has records to read.
+        // The unread offsets may be only transaction markers or aborted records. A running consumer
+        // is reported as behind only if it certainly has records to read.
         let may_have_read_all = self.unread == Unread::Offsets
             && (self.progress.lag.records == 1
                 || reader == Reader::Present && !self.is_being_read(tolerance, now));

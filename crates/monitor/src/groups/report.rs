@@ -22,14 +22,15 @@ use tanist_text::render::answer::groups::{
     GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped,
 };
 
-/// An answer lists at most this many groups, members or partitions. It then does not delay the
-/// messages between the nodes.
+/// An answer lists at most this many groups, members or partitions. A larger answer could delay the
+/// other messages between the nodes.
 pub(crate) const ROWS_MAX: usize = 200;
 
-/// A list of groups names at most this many topics of each.
+/// A list of groups names at most this many topics for each group.
 const TOPICS_MAX: usize = 10;
 
-/// How Kafka Streams ends the names of the topics that it empties itself.
+/// The suffixes of Kafka Streams' internal topics from which Streams itself deletes the records
+/// that it has read.
 const REPARTITION_SUFFIXES: [&str; 3] = [
     "-repartition",
     "-subscription-registration-topic",
@@ -124,8 +125,8 @@ impl GroupReport {
             .filter(|group| group.progress.is_behind && !is_ignored(&group.name))
             .collect();
 
-        // Each change of the text is a record in the audit log, so the order must not depend on the
-        // lag.
+        // Sort by name, and not by lag. Each change of an alert's text adds an audit record, and
+        // the order by lag changes often.
         watched.sort_by(|one, other| one.name.cmp(&other.name));
         let stopped = watched
             .iter()
@@ -247,7 +248,8 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
     })
 }
 
-/// Sums up the partitions that count. Without any, nothing is known.
+/// Sums up the progress in the partitions that the group still subscribes to. If there are none,
+/// the progress is unknown.
 fn progress_of<'a>(partitions: impl Iterator<Item = &'a GroupPartition>) -> Progress {
     let mut counted = partitions
         .filter(|row| row.is_subscribed)
@@ -330,7 +332,8 @@ impl Group {
             });
         }
 
-        // Rows that keep up stay in their places from one reading to the next.
+        // Sort by lag only the rows that are behind, so that the other rows keep their order from
+        // one reading to the next.
         let worst_first = |progress: Progress| {
             (
                 Reverse(progress.is_behind.then_some(progress.lag)),
@@ -398,8 +401,9 @@ impl Group {
     }
 }
 
-/// Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has
-/// read.
+/// Returns whether a group loses data when unread records of this topic are deleted. It does not in
+/// a compacted topic, which keeps the newest record of each key. Nor does it in a repartition
+/// topic, from which Kafka Streams deletes the records that it has read.
 fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
     let retention = kafka.context.topic_settings.get(&topic).map(Retention::of);
     let name = kafka
@@ -414,8 +418,10 @@ fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
         && retention.is_none_or(|known| known.time != Some(Duration::ZERO))
 }
 
-/// Returns the unread records that Kafka has deleted. Returns 0 if there are none yet, but the
-/// unread ones fill three quarters of what Kafka keeps, and the group does not catch up.
+/// Returns how many unread records Kafka has deleted, or `None` if no records are lost or at risk.
+///
+/// Returns 0 if a loss is near: the group does not catch up, and its lag has reached three quarters
+/// of the retention, by time or by size.
 fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) -> Option<u64> {
     let range = position.range?;
     let Progress {

@@ -1,4 +1,4 @@
-//! Plants causes of lag in a model of one group, and checks every reading for wrong accusations.
+//! Simulates causes of lag in one consumer group, and checks that no reading names a wrong cause.
 
 use std::fmt::Write;
 
@@ -34,8 +34,8 @@ struct World {
     open_transaction: Option<u64>,
     state: GroupState,
     subscribes: bool,
-    /// The number of each member, and its partitions. Those from 2 on belong to the topic t2 if the
-    /// cluster has it.
+    /// The number of each member, and its partitions. The partitions from 2 on belong to the topic
+    /// t2 if the cluster has that topic.
     members: Vec<(u64, Vec<i32>)>,
     uncommitted: BTreeSet<i32>,
     commits_have_epochs: bool,
@@ -612,8 +612,8 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     .assert_eq(&(before + "\n" + &show(&after, Some("billing")) + &show(&after, None)));
 }
 
-/// Each case prepares a world that has not begun. Returns the last answer after some more minutes,
-/// with the alerts.
+/// Runs each case on a new `World`, and lets `minutes` more pass. Returns the text of each case's
+/// last answer and alerts.
 fn outcomes(cases: &[Case], minutes: u64) -> String {
     let mut told = String::new();
     for (name, play) in cases {

@@ -8,37 +8,40 @@
 use super::LogRange;
 use tanist_model::basics::ids::Offset;
 
-/// One commit can lie one offset before the end by chance.
+/// After this many commits that stop one offset before the log's end, Tanist takes that last offset
+/// for a transaction marker. A single commit can stop there by chance.
 const SHORT_COMMITS_MIN: u8 = 2;
 
-/// Each transaction moves the last stable offset once. This many in a row are hardly ever all
-/// aborted.
+/// Once the last stable offset has advanced in this many readings without a commit, Tanist assumes
+/// that the group has records to read. Each advance is at least one transaction, and so many in a
+/// row are hardly ever all aborted.
 const ARRIVALS_MIN: u8 = 3;
 
-/// What waits for a group in a partition.
+/// What lies between a group's committed offset and the end of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) enum Unread {
     #[default]
     Nothing,
-    /// Offsets that can be records or the remains of transactions.
+    /// Some offsets, which may be records, or only transaction markers and aborted records.
     Offsets,
     Records,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct UnreadEvidence {
-    /// The commit has stood at the very end. So there are no markers, or the group commits after
-    /// them.
+    /// Whether the group's commit has been at the very end of the log. If so, the partition has no
+    /// transaction markers, or the group commits past them.
     reads_to_end: bool,
-    /// How many commits since then have stopped one offset before the end.
+    /// How many commits have stopped one offset before the end of the log, since a commit last
+    /// reached the end.
     short_commits: u8,
     has_seen_transaction: bool,
-    /// How many readings since the last commit have shown new offsets for consumers.
+    /// In how many readings since the last commit the last stable offset has advanced.
     arrivals: u8,
 }
 
 impl UnreadEvidence {
-    /// Notes a reading. `before` is the range of the one before it.
+    /// Notes one reading of the partition. `before` is its range at the previous reading.
     pub(super) fn note(
         &mut self,
         committed: Offset,
@@ -46,8 +49,9 @@ impl UnreadEvidence {
         before: Option<LogRange>,
         range: LogRange,
     ) {
-        // The end is read after the last stable offset, so a difference within one reading proves
-        // nothing.
+        // A transaction is open if the last stable offset is below the end of the previous reading.
+        // The end of this reading proves nothing: it is read after the last stable offset, so new
+        // records can lie in between.
         if before.is_some_and(|before| range.last_stable < before.end) {
             self.has_seen_transaction = true;
             self.reads_to_end = false;
@@ -86,8 +90,9 @@ impl UnreadEvidence {
         }
     }
 
-    /// Returns the offset whose age is the lag in time. A marker at the commit can be much older
-    /// than the records after it.
+    /// Returns the unread offset whose age is reported as the group's lag in time. It skips the
+    /// committed offset if that may be a transaction marker, which can be much older than the
+    /// records after it.
     pub(super) fn oldest_unread(
         self,
         committed: Offset,

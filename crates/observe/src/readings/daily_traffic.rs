@@ -1,7 +1,7 @@
 //! How much producers send to each partition, as the mean of the last one or two days.
 //!
-//! Only the logs of leaders count. A follower also grows while it catches up, and not at all while
-//! its disk hangs.
+//! The traffic is measured by the growth of the leaders' logs only. A follower's log would mislead:
+//! it grows faster while the follower catches up, and not at all while its disk hangs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,12 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet};
 
-/// Traffic differs between day and night, so a shorter measurement says little.
+/// How long Tanist measures before it trusts the mean traffic. Traffic differs between day and
+/// night, so a shorter measurement says little.
 const DAY: Duration = Duration::from_hours(24);
 
-/// Log directories are read every 30 s. During a longer gap than this, other brokers may have led
-/// the partitions.
+/// If two readings of log directories are further apart than this, the time between them is left
+/// out, because other brokers may have led the partitions. Normally they are 30 s apart.
 const GAP_MAX: Duration = Duration::from_secs(300);
 
 /// The bytes that each partition has received in the current 24 hours of measurement, and in the 24
@@ -33,9 +34,9 @@ pub struct DailyTraffic {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Period {
-    /// Without the time in which no broker responded.
+    /// The length of the period so far, without the time in which no broker responded.
     measured: Duration,
-    /// Only partitions that have grown.
+    /// The bytes that each partition has received. Partitions without any are left out.
     bytes: BTreeMap<PartitionId, u64>,
 }
 
@@ -81,8 +82,8 @@ impl DailyTraffic {
         self.yesterday.measured.saturating_add(self.today.measured)
     }
 
-    /// Returns how much longer this node must measure until it knows a whole day. `None` if it
-    /// does.
+    /// Returns how much longer this node must measure until it has seen a whole day of traffic.
+    /// Returns `None` once it has.
     pub fn known_in(&self) -> Option<Duration> {
         DAY.checked_sub(self.measured())
             .filter(|left| !left.is_zero())
@@ -101,8 +102,9 @@ impl DailyTraffic {
         per_second(bytes, self.measured())
     }
 
-    /// Returns how fast a replica of this size would grow if Kafka deleted nothing. If Kafka
-    /// deletes records after `kept_for`, at least `replica_bytes` have arrived in that time.
+    /// Returns how fast a replica would grow if Kafka deleted nothing. That is the measured
+    /// traffic, but at least `replica_bytes` divided by the retention time `kept_for`: all of the
+    /// replica's bytes have arrived within that time.
     pub fn arriving_bytes_per_s(
         &self,
         partition: &PartitionId,

@@ -2,7 +2,8 @@
 
 use tanist_model::failover::observation::LogDirsReading;
 
-/// The log directories of a broker and their volumes, as a plan changes them.
+/// The log directories of a broker and their volumes. A planner adds and removes replicas here to
+/// predict how full the volumes get.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Disks {
     dirs: Vec<LogDir>,
@@ -11,7 +12,8 @@ pub struct Disks {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LogDir {
-    /// The position of its volume. `None` if the broker does not report the volume.
+    /// The index of the directory's volume in `Disks::volumes`. `None` if the broker does not
+    /// report the volume.
     volume: Option<usize>,
     replicas: usize,
     takes_replicas: bool,
@@ -84,7 +86,7 @@ impl Disks {
         &self.volumes
     }
 
-    /// Returns the position of the volume that contains the directory at this position.
+    /// Returns the index of the volume that contains the log directory with the index `dir`.
     pub fn volume_of(&self, dir: usize) -> Option<usize> {
         self.dirs.get(dir)?.volume
     }
@@ -94,7 +96,7 @@ impl Disks {
         self.volumes.get(self.dirs.get(dir)?.volume?).copied()
     }
 
-    /// Returns the use of the fullest volume.
+    /// Returns how full the fullest volume is, in percent.
     pub fn percent(&self) -> u16 {
         self.volumes
             .iter()
@@ -113,7 +115,8 @@ impl Disks {
             .enumerate()
             .filter(|(_, dir)| dir.takes_replicas)
             .min_by_key(|&(position, dir)| {
-                // Among equal ones, expect the worst: an unknown volume, then the least free space.
+                // If several directories have equally few replicas, assume the worst choice: one
+                // with an unknown volume, or else the one with the least free space.
                 let volume = self.volume(position);
                 let free = volume.map_or(0, Volume::free);
                 (dir.replicas, volume.is_some(), free, position)
@@ -134,7 +137,8 @@ impl Disks {
             return;
         };
 
-        // Replicas are counted only if the broker has several directories.
+        // The count can be 0 already, because replicas are counted only if the broker has several
+        // directories.
         dir.replicas = dir.replicas.saturating_sub(1);
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
             volume.used = volume.used.saturating_sub(bytes);

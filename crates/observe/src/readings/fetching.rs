@@ -1,4 +1,4 @@
-//! Says who has stopped fetching: the leader or the follower.
+//! Finds out which broker is to blame when replication stops: the leader or the follower.
 //!
 //! If writes with acks=all wait, one partition cannot show whether its follower does not fetch or
 //! its leader does not deliver. So [`FetchTable`] keeps what is known about each pair of a leader
@@ -11,8 +11,9 @@
 //! 3. Anything else waits for a deadline. Then the follower leaves the ISR if another one fetches,
 //!    or else it is elected. If neither can help, Tanist only alerts ([`Readings::remedies`]).
 //!
-//! Alerts, `status` and the account of outages apply rules 1 and 2 to all waits. This node's votes
-//! leave out the waits that may have a harmless reason ([`Readings::counts_from`]).
+//! Alerts, `status` and the account of outages apply rules 1 and 2 to every partition whose writes
+//! wait. When this node votes on a broker's failure, it leaves out the partitions whose wait may
+//! have a harmless reason ([`Readings::counts_from`]).
 //!
 //! A vote changes nothing by itself. Two nodes must agree, and the guard's rules come first: a person
 //! decides if a failover would delete many acks=1 records, and only a member of the ISR is elected.
@@ -32,14 +33,16 @@ use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 /// Which follower fetches from which leader. Nothing is known about a pair that is in neither map.
 ///
-/// A pair can be in both: it has fetched earlier, or only some of its partitions stand still.
+/// A pair can be in both maps: its follower fetched before it stopped, or has stopped in only some
+/// of the partitions.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct FetchTable {
-    /// The follower has got records from the leader after this time.
+    /// For each pair, the latest time after which the follower is known to have received records
+    /// from the leader.
     fetched_after: BTreeMap<Pair, Timestamp>,
-    /// The partitions in which the follower stands still.
+    /// For each pair, the partitions that the follower has stopped fetching.
     waits: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>,
-    /// When a pair with this broker was last seen to fetch again after it had stood still.
+    /// For each broker, when stalled replication from it or to it was last seen to resume.
     resumed_at: BTreeMap<BrokerId, Timestamp>,
 }
 
@@ -58,7 +61,8 @@ struct Wait {
     is_known: bool,
 }
 
-/// A pair that stands still, with those of its waits that count.
+/// A leader and a follower that has stopped fetching from it. It sums up those of their stalled
+/// partitions that the caller accepts as evidence.
 struct Standstill {
     pair: Pair,
     since: Timestamp,
@@ -67,21 +71,26 @@ struct Standstill {
     partitions: Vec<PartitionId>,
 }
 
-/// What this node holds against a broker.
+/// This node's evidence that a broker has a gray failure: it runs, but replication from it or to it
+/// has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct GrayEvidence {
     pub(crate) kind: FindingKind,
     pub(crate) since: Timestamp,
     pub(crate) partitions: usize,
-    /// A plan waits for a person unless its evidence is certain or overdue.
+    /// Whether the evidence rules out the other brokers as the cause. A plan needs a person's
+    /// approval unless this or `is_overdue` is set.
     pub(crate) is_certain: bool,
-    /// Whether rule 3 allows a plan without a person.
+    /// Whether the writes have been stuck until the deadline (rule 3 at the top of this file), so
+    /// that a plan may run without a person's approval.
     pub(crate) is_overdue: bool,
 }
 
 impl FetchTable {
-    /// Applies rules 1 and 2 to the waits that count. A broker that is cut off in both directions
-    /// appears twice: first as a follower, and then as a leader.
+    /// Returns the brokers that are to blame for stalled replication, under rules 1 and 2 at the
+    /// top of this file. `counts` selects the stalled partitions that are used as evidence. A
+    /// broker that is cut off in both directions appears twice: first as a follower, and then as a
+    /// leader.
     pub(crate) fn blame(
         &self,
         counts: impl Fn(Pair, &PartitionId) -> bool,
@@ -104,11 +113,14 @@ impl FetchTable {
         followers.chain(leaders).collect()
     }
 
-    /// Rule 1, for the standstills of one follower. Producers with acks=all send nothing more while
-    /// they wait, so it is enough that other followers have the records that this one lacks.
+    /// Rule 1: blames a follower that has stopped fetching from two leaders that serve other
+    /// followers. `standstills` has one entry for each leader from which it has stopped fetching. A
+    /// leader also counts as serving if other followers merely have the records that this one
+    /// lacks, because producers with acks=all send nothing more while they wait.
     ///
-    /// If only one of these leaders is seen to work, and the follower fetches from none, it is
-    /// blamed without certainty. Alerts name it, but its partitions wait for the deadline.
+    /// If only one of these leaders is seen to serve others, and the follower fetches from no
+    /// leader at all, the follower is blamed without certainty. Alerts then name it, but Tanist
+    /// acts only at the deadline of rule 3.
     fn slow_follower(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
         standstills.retain(|still| still.is_known);
         let mut with_working_leader = standstills.clone();
@@ -129,13 +141,15 @@ impl FetchTable {
         evidence_of(FindingKind::SlowFollower, &with_working_leader, true)
     }
 
-    /// Rule 2, for the standstills of one leader.
+    /// Rule 2: blames a leader from which no follower fetches, if two of its stalled followers do
+    /// fetch from other leaders. `standstills` has one entry for each stalled follower of the
+    /// leader.
     ///
     /// If the followers fetch from no other leader, the network between all brokers may have
     /// failed. A failover would then help no client, and would delete the records that only this
-    /// leader has. But they may also have nothing else to fetch. So as long as no other leader
-    /// waits for them, this one is blamed without certainty, and a person gets the plan before the
-    /// deadline.
+    /// leader has. But the followers may also have nothing else to fetch. So unless they have
+    /// stalled with another leader too, this leader is blamed without certainty. A person is then
+    /// asked to approve the failover before the deadline of rule 3.
     fn cut_off_leader(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
         standstills.retain(|still| {
             self.fetching_after(still.since)
@@ -161,8 +175,9 @@ impl FetchTable {
         evidence_of(FindingKind::FollowersCutOff, &standstills, is_certain)
     }
 
-    /// Returns whether a pair has fetched since a wait began. Records that were already on their
-    /// way do not count.
+    /// Returns whether the pair's follower has fetched from its leader after `since`. Records that
+    /// arrived within `REPLICATED_WITHIN` of that time are ignored, because they may have been on
+    /// their way already.
     fn has_fetched(&self, pair: Pair, since: Timestamp) -> bool {
         self.fetched_after
             .get(&pair)
@@ -195,7 +210,9 @@ impl FetchTable {
     }
 }
 
-/// Returns `None` for a single pair: either broker may be the cause, or the link between them.
+/// Combines a broker's stalled pairs of leader and follower into evidence against it. Returns
+/// `None` for fewer than two pairs: with one, either broker may be the cause, or the link between
+/// them.
 fn evidence_of(
     kind: FindingKind,
     standstills: &[&Standstill],
@@ -215,9 +232,11 @@ fn evidence_of(
     })
 }
 
-/// This node's votes, and rule 3.
+/// This node's votes on which brokers have stalled replication, and the remedies for partitions
+/// that are still stuck at the deadline (rule 3).
 impl Readings {
-    /// Returns this node's votes under all three rules.
+    /// Returns the brokers that this node votes to blame for stalled replication, under the three
+    /// rules at the top of this file.
     ///
     /// `epochs_settled_at` says until when followers may be looking for a partition's new leader.
     /// `works_since` gives the end of a broker's last pause or lag in the metadata log, and `None`
@@ -238,7 +257,8 @@ impl Readings {
             .map(|waiting| waiting.id)
             .collect();
 
-        // A broker has one vote against it. If it fails in both roles, it loses its leadership first.
+        // This node casts at most one vote against a broker. If the broker fails as a leader and as
+        // a follower, the vote against the leader wins, so that it loses its leadership first.
         let mut votes = BTreeMap::new();
         for (broker, evidence) in self.fetch_table.blame(|_, id| counted.contains(id)) {
             let asks_person =
@@ -248,7 +268,9 @@ impl Readings {
             }
         }
 
-        // If rule 3 finds the broker in the same role, the more precise diagnosis stays.
+        // Add the votes for partitions that are stuck at the deadline. If the broker is already
+        // blamed in the same role (leader or follower), keep that more precise diagnosis, and only
+        // note whether it is overdue.
         for ((broker, kind), overdue) in self.votes_at_deadline(&works_since) {
             let known = votes.entry(broker).or_insert(overdue);
             if known.kind.lacks_followers() == kind.lacks_followers() {
@@ -260,8 +282,9 @@ impl Readings {
         votes
     }
 
-    /// Returns from when on a wait is evidence for rules 1 and 2, or `None` while it may have a
-    /// harmless reason. Rule 3 does not wait for this time.
+    /// Returns the time from which a partition's waiting writes are evidence against a broker
+    /// (rules 1 and 2). Returns `None` while they may wait for a harmless reason, such as a
+    /// throttle. The deadline of rule 3 does not depend on this time.
     fn counts_from(
         &self,
         waiting: &WaitingPartition<'_>,
@@ -269,7 +292,8 @@ impl Readings {
         epochs_settled_at: &BTreeMap<PartitionId, Timestamp>,
         works_since: impl Fn(BrokerId) -> Option<Timestamp>,
     ) -> Option<Timestamp> {
-        // A throttle stalls healthy followers, and that of a new reassignment may not be read yet.
+        // A replication throttle also stalls healthy followers. A topic that is being reassigned
+        // may have a throttle that Tanist has not read yet.
         if waiting.is_throttled || moving.contains(&waiting.id.topic) {
             return None;
         }
@@ -278,7 +302,8 @@ impl Readings {
             return None;
         }
 
-        // Earlier readings had another leader epoch, another ISR, too few replicas or a throttle.
+        // Ignore the time before `unchanged_since`: the partition then had another leader epoch,
+        // another ISR, too few replicas or a throttle.
         let mut from = waiting.unchanged_since;
         if let Some(settled_at) = epochs_settled_at.get(&waiting.id) {
             from = from.max(*settled_at);
@@ -287,8 +312,9 @@ impl Readings {
         for broker in waiting.followers.iter().chain([&waiting.leader]) {
             from = from.max(works_since(*broker)?);
 
-            // After a repair, the connections of a broker resume one by one. For a moment, it looks
-            // as if the other end of the last ones were to blame.
+            // After a repair, a broker's connections resume one by one. Ignore the time before
+            // that, or the brokers at the other end of the last stalled connections would be
+            // blamed.
             if let Some(resumed_at) = self.fetch_table.resumed_at.get(broker) {
                 from = from.max(*resumed_at);
             }
@@ -299,22 +325,24 @@ impl Readings {
         Some(from)
     }
 
-    /// Returns the deadline of rule 3: half of `replica.lag.time.max.ms`.
+    /// Returns how long a partition's writes may be stuck before Tanist acts without knowing the
+    /// cause (rule 3): half of `replica.lag.time.max.ms`.
     ///
-    /// After the whole time, Kafka drops the followers from the ISR, and no clean election can help
-    /// any more. `None` if followers need longer than the deadline to find a new leader, so that only
-    /// a person may decide.
+    /// After all of `replica.lag.time.max.ms`, Kafka drops the followers from the ISR, and no clean
+    /// election can help any more. Returns `None` if half of it is less than followers need to find
+    /// a new leader. Only a person may decide then.
     pub(crate) fn stuck_deadline(&self) -> Option<Duration> {
         let half = self.replica_lag_time_max() / 2;
         (half >= SETTLES_WITHIN).then_some(half)
     }
 
-    /// Returns the partitions whose high watermark has not moved at all until the deadline, each with
-    /// what can end its wait.
+    /// Returns the stuck partitions: their writes wait, and their high watermark has not moved for
+    /// the time of `stuck_deadline`. Each comes with the remedies that can let its writes continue.
     pub(super) fn stuck_partitions(
         &self,
     ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<StuckRemedy>)> {
-        // A reading that comes a moment too early must not cost a whole interval.
+        // Accept a reading from just before the deadline. Waiting for the next one would delay the
+        // remedy by a whole interval.
         let still_min = self
             .stuck_deadline()
             .unwrap_or(SETTLES_WITHIN)
@@ -322,7 +350,8 @@ impl Readings {
 
         self.partitions_that_wait()
             .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
-            // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
+            // Skip a partition whose leader epoch, ISR or throttle has just changed, because that
+            // change may be about to let its writes continue.
             .filter(|waiting| waiting.has_lasted_from(waiting.unchanged_since))
             .map(|waiting| {
                 let remedies = self.remedies(
@@ -335,7 +364,8 @@ impl Readings {
             })
     }
 
-    /// Rule 3: returns what can end the wait of a stuck partition for these followers.
+    /// Rule 3: returns the remedies for a stuck partition, whose `acks=all` writes wait for
+    /// `followers`. `others_fetch` says whether another in-sync follower is known to fetch.
     pub(super) fn remedies(
         &self,
         id: &PartitionId,
@@ -360,33 +390,41 @@ impl Readings {
             .is_none_or(|min_isr| working >= min_isr);
 
         match followers {
-            // The leader must never be left alone in the ISR, because it may be the cause.
+            // Remove the one stalled follower from the ISR, but only if another follower stays. The
+            // leader must never be left alone in the ISR, because it may be the cause.
             [only] if are_enough && working > 1 && others_fetch => {
                 vec![StuckRemedy::RemoveFromIsr(*only)]
             }
-            // Kafka will drop them all. Electing one would restart Kafka's timer for the others.
+            // Several followers are stalled, and the partition accepts writes without them. Wait
+            // until Kafka drops them from the ISR: electing one would restart Kafka's lag timer for
+            // the others.
             [_, _, ..] if are_enough => Vec::new(),
-            // One election has not helped, and each further one would restart that timer again.
+            // This partition has had an election already, and is still stuck. Each further election
+            // would restart the timer after which Kafka drops stalled followers from the ISR.
             _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
-            // This helps whether the leader or the follower is broken: a leader need not fetch.
+            // Elect a stalled follower. That helps if the old leader is broken, and also if the
+            // follower cannot fetch, because a leader need not fetch.
             _ => followers.iter().copied().map(StuckRemedy::Elect).collect(),
         }
     }
 
-    /// Returns a vote against each broker that a remedy would replace.
+    /// Returns this node's votes for the stuck partitions. A vote is against the follower that the
+    /// remedy would remove from the ISR, or against the leader that it would replace.
     fn votes_at_deadline(
         &self,
         works_since: impl Fn(BrokerId) -> Option<Timestamp>,
     ) -> BTreeMap<(BrokerId, FindingKind), GrayEvidence> {
         let mut votes = BTreeMap::new();
         for (waiting, remedies) in self.stuck_partitions() {
-            // A broker that has just woken up gets some seconds to fetch.
+            // A broker that has just recovered from a pause gets some seconds to resume replication
+            // before it is judged.
             let runs = |broker| works_since(broker).is_some_and(|at| waiting.has_lasted_from(at));
             if !runs(waiting.leader) {
                 continue;
             }
 
-            // If no follower is behind, one that does not run explains the wait, under any leader.
+            // No follower lacks records, but one is silent or has only just recovered. That
+            // explains why the writes wait, and another leader would not help.
             if !waiting.are_behind && waiting.followers.iter().any(|follower| !runs(*follower)) {
                 continue;
             }
@@ -426,10 +464,10 @@ fn isr_may_grow(partition: &Partition, metadata: &ClusterMetadata) -> bool {
         .any(|broker| !partition.isr.contains(broker) && metadata.is_active(*broker))
 }
 
-/// How the table is filled.
+/// The methods that keep `FetchTable` up to date, and that look up stalled followers.
 impl Readings {
-    /// Returns the partitions whose writes with acks=all wait, each with the followers that stand
-    /// still.
+    /// Returns the partitions whose writes with acks=all wait, each with the followers that have
+    /// stopped fetching it.
     pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
         let mut waiting: Vec<WaitingPartition<'_>> = self
             .waiting_writes
@@ -448,8 +486,8 @@ impl Readings {
         pairs.any(|(pair, waits)| pair.follower == follower && waits.contains_key(partition))
     }
 
-    /// Returns the only follower that stands still with a leader, if rule 1 blames it, with or
-    /// without certainty.
+    /// Returns the follower that has stopped fetching from `leader`, if it is the only one and has
+    /// stalled with other leaders too (rule 1). The blame need not be certain.
     pub fn follower_to_blame(&self, leader: BrokerId) -> Option<BrokerId> {
         let mut own = self
             .fetch_table
@@ -489,14 +527,16 @@ impl Readings {
         }
     }
 
-    /// Notes which pairs stand still. Must be called after each reading of offsets or metadata.
+    /// Notes which followers have stopped fetching from which leaders. Must be called after each
+    /// reading of offsets or metadata.
     pub(super) fn note_waits(&mut self) {
         let Some(metadata) = self.metadata() else {
             return;
         };
         let mut all = self.fetch_table.waits.clone();
 
-        // Writes no longer wait for a follower that has left the ISR, but it still does not fetch.
+        // Keep the earlier entries of followers that have left the ISR. Writes no longer wait for
+        // such a follower, but it still does not fetch.
         for (pair, waits) in &mut all {
             waits.retain(|id, _| {
                 metadata.partitions.get(id).is_some_and(|partition| {
@@ -518,13 +558,15 @@ impl Readings {
             }
         }
 
-        // A fenced broker has another failure, and may only need time to fetch when it returns.
+        // Forget the entries of a fenced follower. It has a different kind of failure, and when it
+        // returns, it may only need time to catch up.
         all.retain(|pair, waits| !waits.is_empty() && metadata.is_active(pair.follower));
         let before = std::mem::replace(&mut self.fetch_table.waits, all);
         self.note_resumed_pairs(before);
     }
 
-    /// Notes which of the pairs that were known to stand still have ended that by fetching.
+    /// Notes the time at which a stalled follower has begun to fetch from its leader again, for
+    /// both brokers. `before` has the pairs that were stalled until now.
     fn note_resumed_pairs(&mut self, before: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>) {
         for (pair, waits) in before {
             if self.fetch_table.waits.contains_key(&pair) {
@@ -538,7 +580,9 @@ impl Readings {
                 .max();
             let Some(read_at) = read_at else { continue };
 
-            // Connections that stall and resume in turn must not excuse a broker for ever.
+            // A resumed connection delays the blame for its brokers. Renew that delay at most once
+            // in `PERSISTENT_AFTER`, or a broker whose connections stall and resume in turn would
+            // never be blamed.
             for broker in [pair.leader, pair.follower] {
                 let resumed_at = self.fetch_table.resumed_at.entry(broker).or_insert(read_at);
                 if read_at.since(*resumed_at) >= PERSISTENT_AFTER {
@@ -548,13 +592,14 @@ impl Readings {
         }
     }
 
-    /// Marks the partitions in which one follower stands still, while another one is known to
-    /// fetch.
+    /// Sets `others_fetch` for the partitions in which one follower has stopped fetching, while
+    /// another one is known to fetch.
     ///
-    /// A complete log shows that, with two exceptions. A former leader has its last records without
-    /// any fetch. And if another partition waits for all its followers, the leader may have been cut
-    /// off just after it had sent the record. Without these exceptions, Tanist takes the healthy
-    /// follower of a cut-off leader out of the ISR instead of electing it.
+    /// A follower that has all records has normally fetched them, with two exceptions. A former
+    /// leader has its last records without any fetch. And if another partition of the same leader
+    /// waits for all its followers, the leader may have been cut off just after it had sent the
+    /// record. Without these exceptions, Tanist would take the healthy follower of a cut-off leader
+    /// out of the ISR instead of electing it.
     fn find_fetching_followers(&self, all: &mut [WaitingPartition<'_>]) {
         let leaders_without_followers: BTreeSet<BrokerId> = all
             .iter()
@@ -590,11 +635,13 @@ impl Readings {
     }
 }
 
-/// If all waits share exactly one follower, and no other one is behind, names only that one.
+/// If all waiting partitions have exactly one suspected follower in common, and no other follower
+/// lacks records, removes the other followers from their lists of suspects.
 ///
-/// A follower that stops has usually asked for the next record already, and gets it. Its producer
-/// sends nothing more before the response, so all replicas have the same records. If the followers
-/// were blamed together, each of their leaders would look cut off.
+/// The offsets often do not show which follower has stopped. It has usually requested the next
+/// record already, and still gets it. The producer sends nothing more until that record is
+/// acknowledged, so all replicas have the same records. If all followers were then suspected, each
+/// of their leaders would look cut off.
 fn keep_common_follower(waiting: &mut [WaitingPartition<'_>]) {
     let Some(first) = waiting.first() else { return };
 

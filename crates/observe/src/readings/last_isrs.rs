@@ -1,6 +1,6 @@
 //! Remembers which replicas were in sync when a partition last accepted writes with acks=all.
 //!
-//! Kafka forgets this for a follower that has crashed, although its log may have every record.
+//! Kafka forgets that a crashed follower was in sync, although its log may have every record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,13 +8,15 @@ use std::sync::Arc;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::kafka::metadata::ClusterMetadata;
 
-/// For each partition below its `min.insync.replicas`, the last ISR of that size that this node has
-/// seen. With a minimum of 1, no follower is known to have all records, so there is no entry.
+/// For each partition that is below its `min.insync.replicas`, the last ISR that this node saw with
+/// at least that many members. Partitions with a minimum of 1 have no entry, because none of their
+/// followers is known to have all records.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct LastIsrs(Arc<BTreeMap<PartitionId, BTreeSet<BrokerId>>>);
 
 impl LastIsrs {
-    /// Returns whether the broker was in that ISR. `false` if the ISR is not known.
+    /// Returns whether the broker was in sync when the partition last had `min.insync.replicas` in
+    /// its ISR. Returns `false` if that ISR is not known.
     pub fn contains(&self, partition: &PartitionId, broker: BrokerId) -> bool {
         self.0
             .get(partition)
@@ -34,7 +36,8 @@ impl LastIsrs {
                 _ => self.0.get(id),
             };
 
-            // Another in-sync replica shows an unclean election, or an ISR that this node missed.
+            // Forget the remembered ISR if Kafka now regards a replica outside it as complete.
+            // There has then been an unclean election, or a later ISR that this node missed.
             if let Some(last_isr) = last_isr
                 && partition.complete_replicas().is_subset(last_isr)
             {

@@ -16,23 +16,26 @@ use tanist_model::kafka::per_replica::BrokerValues;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerLogDirs {
     reading: LogDirsReading,
-    /// Only replicas that have grown.
+    /// The growth of each replica that has grown. `None` before the second reading.
     bytes_per_s: Option<BrokerValues<u64>>,
-    /// The replicas whose growth no two readings have shown yet.
+    /// The replicas whose growth is not known yet. It takes two readings to measure it.
     unmeasured: PartitionSet,
-    /// `None` if the broker has only one log directory.
+    /// The replicas whose log directory the controllers certainly know. `None` if the broker has
+    /// only one log directory.
     certain_replicas: Option<CertainReplicas>,
 }
 
-/// A broker with several log directories tells the controllers where it has put a new replica. For
-/// 500 new partitions, this took up to 9 s.
+/// After this time, Tanist assumes that the controllers know the log directory of a new replica. A
+/// broker with several directories reports that to them with a delay: up to 9 s for 500 new
+/// partitions.
 const DIRECTORY_REPORTED_AFTER: Duration = Duration::from_secs(300);
 
 /// The replicas whose log directory the controllers certainly know.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CertainReplicas {
     certain: Arc<PartitionSet>,
-    /// These have been there since the time, and become certain after [`DIRECTORY_REPORTED_AFTER`].
+    /// The replicas that the broker has had ever since the time in `since`. They move to `certain`
+    /// once [`DIRECTORY_REPORTED_AFTER`] has passed.
     waiting: PartitionSet,
     since: Timestamp,
 }
@@ -90,7 +93,8 @@ impl BrokerLogDirs {
         }
     }
 
-    /// Returns whether the growth of a replica is known once it has this size at a later time.
+    /// Returns whether a replica's growth will be known after the next reading, which shows `size`
+    /// at the time `at`.
     fn measures(&self, id: &PartitionId, size: u64, at: Timestamp) -> bool {
         let Some(size_before) = self.replica_bytes(id) else {
             return false;
@@ -119,7 +123,7 @@ impl BrokerLogDirs {
             let rate = match self.reading.replica_bytes.get(id) {
                 Some(before) if size > before => Some(per_second(size - before, interval)),
                 Some(before) if size == before => None,
-                // Deleted segments hide the growth, so keep the old rate.
+                // The replica has shrunk. Deleted segments hide its growth, so keep the old rate.
                 Some(_) => known,
                 None => None,
             };
@@ -131,7 +135,8 @@ impl BrokerLogDirs {
         Some(Arc::new(rates.into_iter().collect()))
     }
 
-    /// Returns the reading after replicas have arrived with these sizes, or have left (`None`).
+    /// Predicts the log directories after some replicas have moved. `sizes` has the size of each
+    /// replica that arrives, and `None` for each one that leaves.
     pub fn with_replicas(
         &self,
         sizes: impl IntoIterator<Item = (PartitionId, Option<u64>)>,
@@ -202,8 +207,8 @@ impl BrokerLogDirs {
         !self.dirs().is_empty() && self.dirs().iter().all(|dir| dir.cordoned == Some(true))
     }
 
-    /// Returns whether the broker reports if its directories are cordoned (KIP-1066). Earlier
-    /// releases do not.
+    /// Returns whether the broker runs Kafka 4.3 or later. Only those releases report whether a log
+    /// directory is cordoned (KIP-1066).
     pub fn is_kafka_4_3_or_later(&self) -> bool {
         self.dirs().iter().any(|dir| dir.cordoned.is_some())
     }

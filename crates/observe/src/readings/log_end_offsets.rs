@@ -28,12 +28,12 @@ pub struct BrokerLogEndOffsets {
     oldest: Timestamp,
     /// When the newest reading was requested, also if the broker had no replicas then.
     newest: Timestamp,
-    /// Only replicas that are not idle.
+    /// The growth rate of each replica that is not idle.
     records_per_s: BrokerValues<u64>,
 }
 
-/// A log without a record for this long is idle. A shorter gap can come from a failure, which
-/// stalls producers.
+/// A log that has received no record for this long is idle. A shorter pause may instead come from a
+/// failure that stalls its producers.
 pub const IDLE_AFTER: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(6);
 
 /// A log is busy if each regular reading has shown it grow for this long. Its producers then pause
@@ -53,23 +53,24 @@ pub(crate) struct ReplicaLogEndOffset {
 /// When a log has last grown. All times are those of readings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Growth {
-    /// Its rate before the newest reading. 0 if it was idle, or if that is not known.
+    /// The log's growth rate before the newest reading. 0 if it was idle, or if that is not known.
     earlier_records_per_s: u64,
-    /// From here on, it has grown without a gap.
+    /// The start of the log's last period of uninterrupted growth.
     pub(crate) steady_since: Timestamp,
-    /// It has grown after this time. `None` if it never has.
+    /// The time of the last reading before the log's newest growth. `None` if it has never been
+    /// seen to grow.
     pub(crate) grew_after: Option<Timestamp>,
-    /// It has had its present end since this time.
+    /// The first reading that showed the current log end offset.
     pub(crate) still_since: Timestamp,
-    /// It has shown its present leader epoch since this time.
+    /// The first reading that showed the replica's current leader epoch.
     epoch_since: Timestamp,
-    /// Whether it last grew between two readings of its present leader epoch. Other growth may be
-    /// the work of an earlier leader.
+    /// Whether the log last grew between two readings that both showed its current leader epoch. If
+    /// not, the records may have come from an earlier leader.
     is_of_present_epoch: bool,
-    /// Whether it had its present end in an earlier leader epoch already.
+    /// Whether the log already had its current end offset in an earlier leader epoch.
     has_outlasted_epoch: bool,
-    /// Like `grew_after`, for several records a second. The very last growth can be slower, if
-    /// writes stop just after a reading.
+    /// Like `grew_after`, but only for growth of several records a second. The two differ if writes
+    /// stop just after a reading, because the last interval then shows a low rate.
     pub(crate) grew_fast_after: Option<Timestamp>,
 }
 
@@ -134,7 +135,8 @@ impl ReplicaLogEndOffset {
             steady_since: if is_steady {
                 self.growth.steady_since
             } else {
-                // The last reading of an idle log can be a minute old.
+                // The growth began after the previous reading. For an idle log, that reading can be
+                // a minute old, so go back at most two intervals.
                 self.requested_at
                     .max(fresh.requested_at.minus(LOG_END_OFFSET_INTERVAL * 2))
             },
@@ -143,7 +145,7 @@ impl ReplicaLogEndOffset {
             epoch_since,
             is_of_present_epoch: is_same_epoch,
             has_outlasted_epoch: false,
-            // Slower logs have a rate of 1, too.
+            // A rate of 1 is not fast, because every slower growth is rounded up to 1.
             grew_fast_after: if growth_rate(self, fresh) > 1 {
                 Some(self.requested_at)
             } else {
@@ -154,7 +156,8 @@ impl ReplicaLogEndOffset {
 }
 
 impl BrokerLogEndOffsets {
-    /// Stores a reading of all or some replicas. For each replica, the newest request counts.
+    /// Stores a reading of all or some replicas. If responses arrive out of order, each replica
+    /// keeps the offset from the newest request.
     pub(super) fn note(&mut self, reading: &OffsetsReading) {
         let requested_at = reading.sent_at;
         let rows = reading
@@ -287,8 +290,9 @@ impl BrokerLogEndOffsets {
         ))
     }
 
-    /// Returns up to when the records of one replica have been counted. Each round reads all new
-    /// replicas, so one that was never read did not exist at the newest reading.
+    /// Returns the time up to which Tanist knows how many records a replica has. For a replica that
+    /// was never read, that is the time of the broker's newest reading: every round reads all new
+    /// replicas, so it did not exist then.
     pub fn counted_until(&self, partition: &PartitionId) -> Timestamp {
         self.get(partition).map_or(self.newest, |(_, at)| at)
     }
@@ -305,15 +309,17 @@ impl BrokerLogEndOffsets {
         Some(self.requested_at.get(index)?.since(still_since))
     }
 
-    /// Returns whether a reading of this time or an earlier one has shown a replica's present end.
+    /// Returns whether a replica's log end offset has not changed since `time`. That needs a
+    /// reading from `time` or earlier with the current offset.
     pub fn has_stood_still_since(&self, partition: &PartitionId, time: Timestamp) -> bool {
         self.index_of(partition)
             .and_then(|index| self.growth.get(index))
             .is_some_and(|growth| growth.still_since <= time)
     }
 
-    /// Returns until when a replica may not have applied this leader epoch. If its newest reading
-    /// shows an older one, that is until the next reading is overdue.
+    /// Returns the time until which a replica may not have applied the leader epoch `epoch`. If its
+    /// newest reading still shows an older epoch, returns the time at which the next reading will
+    /// be overdue.
     pub(super) fn lacked_epoch_until(
         &self,
         partition: &PartitionId,
@@ -362,8 +368,9 @@ impl BrokerLogEndOffsets {
     }
 }
 
-/// Keeps the old rate until the log is idle, because all logs of a partition stop when its leader
-/// fails.
+/// Returns a log's growth between two readings, in records per second. A log that has stopped
+/// growing keeps its old rate until `IDLE_AFTER` has passed, because it may only have stopped
+/// because its leader has failed.
 fn growth_rate(known: &ReplicaLogEndOffset, fresh: &ReplicaLogEndOffset) -> u64 {
     let interval = fresh.requested_at.since(known.requested_at);
     let gained = fresh.end.offset.0.saturating_sub(known.end.offset.0);
@@ -380,6 +387,6 @@ fn growth_rate(known: &ReplicaLogEndOffset, fresh: &ReplicaLogEndOffset) -> u64 
 
 pub(super) fn per_second(gained: u64, span: Duration) -> u64 {
     let rate = u128::from(gained) * 1000 / span.as_millis().max(1);
-    // A slow log must not look like one that does not grow at all.
+    // Round up to 1, so that a slow log does not look like one that does not grow at all.
     u64::try_from(rate).unwrap_or(u64::MAX).max(1)
 }

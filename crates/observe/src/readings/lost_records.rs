@@ -1,9 +1,10 @@
 //! Notices that a new leader lacks acknowledged records: after an unclean election, or if its disk
 //! was empty.
 //!
-//! New records take the offsets of lost ones, so the log end offset soon hides a loss. The end of
-//! the old leader's epoch in the new leader's log does not move (KIP-101). After a clean election,
-//! it is never below a high watermark of that epoch.
+//! New records take the offsets of lost ones, so the log end offset soon hides a loss. Tanist
+//! therefore asks the new leader where the old leader's epoch ends in its log, which does not
+//! change (KIP-101). After a clean election, that offset is never below a high watermark of the old
+//! epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +17,18 @@ use tanist_model::kafka::lost_records::{
 };
 use tanist_model::kafka::metadata::ClusterMetadata;
 
-/// Enough for the replicas of a partition to fail one after the other. If a log has diverged more
-/// elections ago, too few records count as lost.
+/// For how many earlier leader epochs of a partition the end offset is remembered. This covers the
+/// case that its replicas fail one after the other. If a new leader's log diverged more elections
+/// ago, Tanist underestimates the lost records.
 const EPOCH_ENDS_MAX: usize = 4;
 
-/// What leaders have acknowledged. The maps are shared, so that copying the readings costs little.
+/// The offset up to which each partition's leaders have acknowledged records. The maps are in an
+/// `Arc`, so that cloning the readings costs little.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Acknowledged {
     newest: Arc<BTreeMap<PartitionId, AcknowledgedLog>>,
-    /// The logs of earlier leaders, until a new leader has told where their epochs end.
+    /// The logs of former leaders that have not been compared with the new leader's log yet. An
+    /// entry stays until the new leader has reported where the old epoch ends.
     unchecked: Arc<BTreeMap<PartitionId, AcknowledgedLog>>,
 }
 
@@ -57,8 +61,8 @@ impl Acknowledged {
             let log = AcknowledgedLog {
                 leader: reading.broker,
                 epoch,
-                // The high watermark is read after the log end offset, and perhaps in a later
-                // epoch.
+                // Limit the high watermark to the log end offset. It is read later, so it may
+                // already belong to a later leader epoch.
                 high_watermark: log_end_offset.min(*high_watermark),
                 epoch_ends: Vec::new(),
             };
@@ -87,19 +91,21 @@ impl Acknowledged {
         lost
     }
 
-    /// Returns the highest watermark that the newest known leader of a partition has returned.
+    /// Returns the highest high watermark that a partition's newest known leader has reported.
     pub(super) fn high_watermark(&self, id: &PartitionId) -> Option<Offset> {
         self.newest.get(id).map(|log| log.high_watermark)
     }
 
-    /// Returns how many records below that watermark a log lacks whose last epoch ends like this.
+    /// Returns how many acknowledged records a replica lacks. `last` is the last leader epoch in
+    /// the replica's log, with its end offset.
     pub(super) fn lacking(&self, id: &PartitionId, last: LeaderEpochEnd) -> u64 {
         self.newest.get(id).map_or(0, |log| {
             log.high_watermark.0.saturating_sub(log.common_end(last).0)
         })
     }
 
-    /// Returns what the broker of a reading has yet to tell about the partitions that it leads.
+    /// Returns the open queries for the broker of `reading`: for each partition that it has taken
+    /// over, where the former leader's epoch ends in its log.
     pub(super) fn open_queries(
         &self,
         reading: &OffsetsReading,
@@ -155,10 +161,12 @@ impl Acknowledged {
 }
 
 impl AcknowledgedLog {
-    /// Returns an offset from which the new leader has no record of this log.
+    /// Returns the offset at which the new leader's log diverges from this old leader's log. From
+    /// that offset on, the new leader has none of the old leader's records.
     ///
-    /// If the new leader has missed whole epochs, it can have other records at their offsets. The
-    /// logs then differ from where its last epoch ends in this log (KIP-279).
+    /// A new leader that has missed whole epochs can have different records at their offsets. The
+    /// two logs then diverge where the new leader's last epoch ends in the old leader's log
+    /// (KIP-279).
     fn common_end(&self, response: LeaderEpochEnd) -> Offset {
         self.epoch_ends
             .iter()

@@ -1,4 +1,5 @@
-//! When Kafka last responded to each regular reading, so that people learn of one that is missing.
+//! Remembers when Kafka last responded to each kind of regular probe, so that people can be told
+//! when one gets no responses.
 //!
 //! The metadata and the metadata lag are left out, because they have alerts of their own.
 
@@ -9,7 +10,8 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, LOG_DIRS_INTERVAL_MAX, Observation, ProbeKind};
 
-/// A reading is missing after this time. Most are due every 30 s, or more often.
+/// A probe that has had no response for this long is reported as missing. Most probes are sent
+/// every 30 s, or more often.
 const RESPONSE_GAP_MAX: Duration = Duration::from_mins(1);
 
 /// The time of the last response to each reading. The broker is `None` if any broker can respond.

@@ -1,7 +1,7 @@
-//! Lists the partitions that a plan at the deadline changes, and remembers the elections of
-//! partitions whose writes wait.
+//! Lists the stuck partitions with their remedies, and remembers which partitions got a new leader
+//! while their `acks=all` writes waited for a follower.
 //!
-//! `fetching` says when a partition is stuck, and what can end its wait.
+//! `fetching.rs` decides when a partition is stuck, and which remedies can let its writes continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,15 +14,18 @@ use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, OffsetsReadin
 use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::kafka::metadata::ClusterMetadata;
 
-/// If writes still wait after an election, three readings of the new leader show that.
+/// How long after an election Tanist needs to see that a partition's `acks=all` writes still wait
+/// for a follower. That takes three readings of the new leader.
 const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(3);
 
 impl Readings {
-    /// Returns what can end the wait of each stuck partition, and of those that wait behind it.
+    /// Returns the remedies for each stuck partition, and for the other partitions of its leader
+    /// whose writes are probably queued behind it.
     ///
-    /// A broker reads no further request of a producer while one waits. So the leader's other
-    /// partitions look idle, and would become stuck one after the other, 15 s each. They count too if
-    /// they depend on the same followers, and these have fetched nothing of them since.
+    /// While one request of a producer waits, the broker reads no further request from it. So the
+    /// leader's other partitions look idle, and would become stuck one after the other, 15 s each.
+    /// They are included if they have the same stalled followers, and these have fetched nothing
+    /// from them since the stall began.
     pub(crate) fn remedies_by_partition(&self) -> BTreeMap<PartitionId, Vec<StuckRemedy>> {
         let mut all = BTreeMap::new();
         let mut serving_leaders = BTreeSet::new();
@@ -76,7 +79,8 @@ impl Readings {
             .is_some_and(|own| own.has_stood_still_since(id, since.plus(LOG_END_OFFSET_INTERVAL)))
     }
 
-    /// A leader's log that still grows has producers with acks=1, which do not wait for anything.
+    /// Returns whether the leader's log has not grown for `STOPPED_AFTER`. If it still grows, its
+    /// producers use acks=1, and do not wait for any follower.
     fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
         let still_for = self
             .log_end_offsets
@@ -87,8 +91,9 @@ impl Readings {
 
     /// Remembers the stuck partitions that have another leader in this new metadata.
     ///
-    /// Each election restarts Kafka's wait for a bad follower. If one has not helped, further ones
-    /// could keep the partition from ever working.
+    /// Tanist elects a new leader for a stuck partition only once. Each election restarts the timer
+    /// after which Kafka drops a stalled follower from the ISR, so repeated elections could keep
+    /// the partition from ever working.
     pub(super) fn note_elections(&mut self, new: &ClusterMetadata) {
         let mut elected = Vec::new();
         for (waiting, _) in self.stuck_partitions() {
@@ -104,10 +109,12 @@ impl Readings {
             .retain(|id, _| new.partitions.contains_key(id));
     }
 
-    /// Remembers the waiting partitions that have another leader in this new metadata. The election
-    /// erases the evidence of the wait, but may not end it.
+    /// Remembers the partitions whose `acks=all` writes waited for a follower, and that have
+    /// another leader in the metadata `new`. The writes may still wait under the new leader. But
+    /// Tanist forgets the old leader's offsets, and needs new readings to see that.
     ///
-    /// If the old leader has left the ISR, as after a crash, the reason for the wait is gone.
+    /// A partition is left out if its old leader has left the ISR, as after a crash. The reason why
+    /// its writes waited is then gone.
     pub(super) fn note_inherited_waits(&mut self, new: &ClusterMetadata, read_at: Timestamp) {
         let mut elected = Vec::new();
         for waiting in self.partitions_that_wait() {
@@ -124,8 +131,9 @@ impl Readings {
             .retain(|_, (_, elected_at)| read_at.since(*elected_at) < WAIT_SEEN_AGAIN_WITHIN);
     }
 
-    /// Returns the brokers that have just taken over partitions whose writes waited, until a reading
-    /// shows that their followers fetch.
+    /// Returns the brokers that have just become the leader of a partition whose `acks=all` writes
+    /// waited for a follower. A broker is no longer returned once a reading shows that the high
+    /// watermark has moved.
     pub fn leaders_of_inherited_waits(&self, now: Timestamp) -> BTreeSet<BrokerId> {
         self.elected_while_waiting
             .iter()
@@ -134,7 +142,8 @@ impl Readings {
             .collect()
     }
 
-    /// Forgets the elections of the partitions whose writes have worked again. That allows another.
+    /// Forgets the remembered election of each partition whose high watermark has moved since. If
+    /// the partition gets stuck again, Tanist may then elect another leader.
     pub(super) fn note_progress(&mut self, reading: &OffsetsReading) {
         let has_moved = |id: &PartitionId, before: Offset| {
             reading

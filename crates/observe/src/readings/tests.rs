@@ -275,14 +275,15 @@ fn writes_wait_for_followers_that_stop_fetching() {
     );
     assert_eq!(waits(&mut readings, 25, [300, 300, 300], 299), []);
 
-    // Both have the last record, but the leader does not learn it.
+    // Both followers have the last record, but the leader does not learn that.
     assert_eq!(
         waits(&mut readings, 30, [300, 300, 300], 299),
         [BrokerId(2), BrokerId(3)]
     );
     assert_eq!(waits(&mut readings, 35, [300, 300, 300], 300), []);
 
-    // Both are cut off, but b3 has got one more record. The next one shows that it has stopped.
+    // Both followers are cut off, but b3 has got one more record. The next record shows that b3 has
+    // stopped too.
     assert_eq!(waits(&mut readings, 40, [301, 300, 301], 300), []);
     assert_eq!(
         waits(&mut readings, 45, [302, 300, 301], 300),

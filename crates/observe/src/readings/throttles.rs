@@ -1,8 +1,8 @@
 //! Finds followers whose replication throttle (KIP-73) is used up by what producers write.
 //!
-//! Kafka does not throttle a follower that is in sync. But in a new leader epoch, a follower knows
-//! that only from its first fetch, and the throttle holds that fetch back. Writes with acks=all
-//! then wait until the follower leaves the ISR.
+//! Kafka does not throttle a follower that is in sync. But in a new leader epoch, a follower learns
+//! that it is in sync only from its first fetch, and the throttle holds that fetch back. Writes
+//! with acks=all then wait until the follower leaves the ISR.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,17 +19,19 @@ use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 /// for bursts, and for a leader that sends each record to several followers.
 const NEAR_TRAFFIC_FACTOR: u64 = 5;
 
-/// A throttle that stalls producers lowers the traffic, and must not look generous for that.
+/// How long the peak traffic is remembered for the comparison with throttles. A throttle that
+/// stalls producers lowers the current traffic, and would then look generous.
 const PEAK_KEPT_FOR: Duration = Duration::from_mins(10);
 
 /// Kafka's default for the rate of a throttle.
 const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
 
-/// What counts towards the throttle of one follower.
+/// The partitions to which one broker's follower throttle applies, and their traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct ThrottledFetches {
     now: FetchRate,
-    /// With the partitions that it leads.
+    /// The traffic that the broker would have to fetch if it also followed the partitions that it
+    /// leads now.
     without_leadership: FetchRate,
     partitions: Arc<PartitionSet>,
 }
@@ -53,7 +55,8 @@ impl FetchRate {
 }
 
 impl Readings {
-    /// Returns the throttled topics, unless all limits are known to be far above the traffic.
+    /// Returns the topics that have a replication throttle. Returns none if all brokers' throttle
+    /// rates are known to be far above the traffic.
     pub fn tightly_throttled_topics(&self) -> BTreeSet<TopicId> {
         if self.may_reach_a_throttle() {
             self.throttled_topics().copied().collect()
@@ -79,8 +82,9 @@ impl Readings {
     /// Returns whether a throttle can be the reason why an in-sync follower does not fetch a
     /// partition.
     ///
-    /// The fetches of a reassignment use up any throttle. Kafka averages the rate over 11 s, so
-    /// their effect outlasts even a reassignment that was too short to be listed.
+    /// A reassignment uses up any throttle, however high. Kafka averages the rate over 11 s, so a
+    /// follower can be throttled even after a reassignment that was too short for Tanist to see in
+    /// Kafka's list.
     pub(super) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
         if !self.is_named_by_throttle(follower, id) {
             return false;
@@ -109,7 +113,8 @@ impl Readings {
         before: &ClusterMetadata,
         now: Timestamp,
     ) {
-        // By then, Kafka drops a follower that is still held back.
+        // Remember a broker for `replica.lag.time.max.ms`. If the throttle still holds it back
+        // after that time, Kafka drops it from the ISR.
         let counts_for = self.replica_lag_time_max();
         self.throttled_reassignment_at
             .retain(|_, at| now.since(*at) <= counts_for);
@@ -140,8 +145,8 @@ impl Readings {
         }
     }
 
-    /// Returns whether a throttle names an in-sync follower of a partition that has a replica on one
-    /// of these brokers.
+    /// Returns whether any of `brokers` has a replica of a partition in which an in-sync replica is
+    /// under a follower throttle.
     pub fn throttles_followers_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
         let Some(metadata) = self.metadata() else {
             return false;
@@ -158,7 +163,8 @@ impl Readings {
         })
     }
 
-    /// Must be called after each reading of log directories.
+    /// Updates the peak traffic of the busiest broker. Must be called after each reading of log
+    /// directories.
     pub(super) fn note_peak_traffic(&mut self, now: Timestamp) {
         let busiest = self
             .log_dirs
@@ -181,8 +187,9 @@ impl Readings {
         }
     }
 
-    /// Must be called after each reading of log directories, so that elections do not wait for a
-    /// measurement that is there.
+    /// Recalculates the throttled traffic if some of it was not measured before. Must be called
+    /// after each reading of log directories. Otherwise elections would keep waiting for a
+    /// measurement that has already arrived.
     pub(super) fn note_measured_traffic(&mut self) {
         let mut sums = self.throttled_fetches.values();
         if sums.any(|fetches| fetches.without_leadership.has_unmeasured) {
@@ -215,8 +222,9 @@ impl Readings {
         exhausted
     }
 
-    /// Traffic that is not measured yet counts as too much, unless all limits are far above the
-    /// traffic of the busiest broker.
+    /// Returns whether the traffic `rate` uses up a throttle. Traffic that is not measured yet is
+    /// assumed to use it up, unless all throttle rates are far above the traffic of the busiest
+    /// broker.
     fn uses_up(&self, rate: FetchRate, limit_bytes_per_s: u64) -> bool {
         rate.measured_bytes_per_s >= limit_bytes_per_s
             || (rate.has_unmeasured && self.may_reach_a_throttle())
@@ -229,8 +237,9 @@ impl Readings {
             return Some(0);
         };
 
-        // The leader's replica may be new, or the leader may have failed before its second reading.
-        // A follower that has just caught up has grown faster than the partition.
+        // Prefer the growth of the leader's replica. It is unknown if that replica is new, or if
+        // the leader failed before its second reading. Then take the slowest in-sync replica,
+        // because a follower that has just caught up has grown faster than the partition.
         let rate_on = |broker: &BrokerId| self.log_dirs.get(broker)?.measured_rate(id);
         rate_on(&leader).or_else(|| partition.isr.iter().filter_map(rate_on).min())
     }
@@ -243,8 +252,9 @@ impl Readings {
         (limit < NO_LIMIT).then_some(limit)
     }
 
-    /// This reads all throttled partitions, so it runs only for new settings, new replicas and
-    /// missing measurements, and not for each decision.
+    /// Sums up, for each broker, the traffic of the partitions to which its follower throttle
+    /// applies. This reads all throttled partitions, so it does not run for each decision. It runs
+    /// only after new settings, new replicas or new measurements.
     pub(super) fn sum_throttled_fetches(&self) -> BTreeMap<BrokerId, ThrottledFetches> {
         let mut sums: BTreeMap<BrokerId, ThrottledFetches> = BTreeMap::new();
         let Some(metadata) = self.metadata() else {
@@ -263,7 +273,8 @@ impl Readings {
             for (id, partition) in metadata.partitions_of(*topic) {
                 let growth = self.traffic(&id, partition);
 
-                // A replica outside of the ISR fetches too, and may join before the next reading.
+                // Include the replicas outside of the ISR: they fetch too, and may join it before
+                // the next reading.
                 for &broker in &partition.replicas {
                     let is_named = named.contains("*")
                         || named.contains(format!("{}:{}", id.number, broker.0).as_str());
@@ -299,8 +310,8 @@ mod tests {
         exhausted(limit, sizes).is_some()
     }
 
-    /// Returns the throttle of b2 if it has used up this limit. Each reading is a broker with the
-    /// sizes of p0 and p1, or only of p0. A broker is read every 10 s.
+    /// Returns the throttle of b2 if its traffic uses up `limit`. Each entry of `sizes` is one
+    /// reading: a broker with the sizes of p0 and p1, or only of p0. A broker is read every 10 s.
     fn exhausted(limit: u64, sizes: &[(i32, &[u64])]) -> Option<ExhaustedThrottle> {
         let mut readings = Readings::default();
         readings.note_metadata(&metadata_reading(

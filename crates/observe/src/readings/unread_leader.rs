@@ -1,5 +1,5 @@
-//! Tells from the logs of its followers whether the last reading of a leader still counts, after
-//! that leader has stopped responding.
+//! After a leader has stopped responding, Tanist cannot read its log end offsets any more. This
+//! file uses the followers' logs to tell whether the leader's last reading is still up to date.
 
 use super::Readings;
 use tanist_failover::timing::{FENCED_WITHIN, REPLICATED_WITHIN};
@@ -8,8 +8,9 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::missing_records::{MissingRecords, partition_limit};
 
 impl Readings {
-    /// Returns whether clients have written to a leader after its last response to this node. That
-    /// stays true when the followers stop growing, because they may only have lost the leader too.
+    /// Returns whether clients have written to `leader` after its last response to this node, as
+    /// its followers' logs show. The result stays `true` when those logs stop growing, because the
+    /// followers may only have lost contact with the leader too.
     pub(crate) fn has_unread_writes(&self, leader: BrokerId, responded_at: Timestamp) -> bool {
         let Some(metadata) = self.metadata() else {
             return false;
@@ -37,15 +38,18 @@ impl Readings {
                     return false;
                 }
 
-                // A follower that lags also grows without clients, but not far and not for long.
+                // A lagging follower's log also grows without clients, while it catches up. So its
+                // growth proves new writes only if it passes the leader's estimated log end offset,
+                // or lasts longer than `FENCED_WITHIN`.
                 self.likely_log_end_offset(&log.id, leader, after)
                     .is_none_or(|end| log.end.offset > end)
                     || log.has_grown_after(after.plus(FENCED_WITHIN))
             })
     }
 
-    /// Returns how many records beyond the limit a follower probably lacks, if it has lagged. It can
-    /// have all records of the leader's last reading, and still lack many later ones.
+    /// Estimates how many records a lagging follower lacks, beyond the number that an election may
+    /// delete. Returns 0 if the follower has not lagged. A lagging follower can have all records of
+    /// the leader's last reading, and still lack many later ones.
     pub(crate) fn likely_excess_records(
         &self,
         id: &PartitionId,
@@ -63,7 +67,8 @@ impl Readings {
             end_of(follower),
             self.likely_log_end_offset(id, leader, responded_at),
         ) {
-            // The reading has only met a batch on its way to the followers.
+            // The follower has exactly the leader's last known records. It only seemed to lag
+            // because it was read while a batch was on its way.
             (Some(replicated), _) if Some(replicated) == end_of(leader) => 0,
             (Some(replicated), Some(likely)) => likely.0.saturating_sub(replicated.0),
             _ => missing.lag_records,
@@ -71,7 +76,8 @@ impl Readings {
         lacking.saturating_sub(missing.limit_records)
     }
 
-    /// Returns where a log ended at this time, if its traffic has stayed as in its last reading.
+    /// Estimates a replica's log end offset at the time `at`, assuming that its traffic has stayed
+    /// as in its last reading.
     fn likely_log_end_offset(
         &self,
         id: &PartitionId,

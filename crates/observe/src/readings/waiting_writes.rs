@@ -17,10 +17,12 @@ use tanist_model::failover::missing_records::{MissingRecords, partition_limit};
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, LogEndOffset, OffsetsReading};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
-/// Log end offsets are read every 5 s. A broker whose disk hangs does not respond.
+/// A broker's log end offsets are overdue after this time. They are read every 5 s, but a broker
+/// whose disk hangs does not respond.
 const LOG_END_OFFSETS_READ_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(2);
 
-/// The requests of one sample leave within this time, in any order.
+/// The requests of one sample (an extra reading of a few partitions from several brokers) are all
+/// sent within this time, in any order.
 const SENT_TOGETHER_WITHIN: Duration = REPLICATED_WITHIN.saturating_sub(STILL_MIN);
 
 /// A partition whose writes with acks=all wait.
@@ -31,16 +33,19 @@ pub struct WaitingPartition<'a> {
     pub leader: BrokerId,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
-    /// Whether one of them lacks records that it has had time to fetch. Otherwise, at least one of
-    /// them has not asked for more.
+    /// Whether one of `followers` lacks records that it has had time to fetch. If not, they have
+    /// the records, but at least one has not sent the next fetch request, which would tell the
+    /// leader so.
     pub are_behind: bool,
-    /// Whether it is a single one, and another in-sync follower is known to fetch.
+    /// Whether the leader waits for only one follower, and another in-sync follower is known to
+    /// fetch.
     pub others_fetch: bool,
-    /// Whether a throttle may hold one of them back.
+    /// Whether a replication throttle may be holding back one of `followers`.
     pub is_throttled: bool,
     pub since: Timestamp,
-    /// Since when it has waited with its present ISR and throttles, and the leader and these
-    /// followers have shown its present leader epoch.
+    /// Since when the writes have waited under unchanged conditions: the partition has had its
+    /// current ISR and throttles, and the leader and `followers` have been in its current leader
+    /// epoch.
     pub unchanged_since: Timestamp,
     pub high_watermark: Offset,
     /// When the high watermark was read last.
@@ -48,13 +53,14 @@ pub struct WaitingPartition<'a> {
 }
 
 impl WaitingPartition<'_> {
-    /// Returns `false` if several followers have all records, so that any one of them may be the
-    /// cause.
+    /// Returns whether it is known which followers hold up the writes. It is not if `followers` has
+    /// several brokers and none of them lacks records: any one of them may then be the cause.
     pub fn is_cause_known(&self) -> bool {
         self.are_behind || self.followers.len() == 1
     }
 
-    /// Returns whether the readings after this time alone show that writes have stopped.
+    /// Returns whether the writes have waited for `STOPPED_AFTER`, if only the readings after
+    /// `time` are taken into account.
     pub(super) fn has_lasted_from(&self, time: Timestamp) -> bool {
         self.confirmed_at.since(time) >= STOPPED_AFTER
     }
@@ -77,33 +83,39 @@ struct WaitingWrite {
     /// The leader's log end offset in the first and in the last reading with this high watermark.
     first_log_end_offset: Offset,
     log_end_offset: Offset,
-    /// Whether the leader has told the high watermark. Only then all followers have reached it.
+    /// Whether the leader has reported `high_watermark`. If not, the value is an estimate, and the
+    /// followers may not have reached it.
     is_told: bool,
-    /// See [`partition_limit`]. It stays until the followers have caught up with a reading.
+    /// How many of the partition's records an election may delete: see [`partition_limit`]. It is
+    /// recalculated only when the high watermark has reached the leader's log end offset of the
+    /// previous reading.
     limit_records: u64,
-    /// By follower. Empty while no more records than the limit follow the high watermark.
+    /// The lag of each follower. Empty while the leader has at most `limit_records` records above
+    /// the high watermark.
     lags: BTreeMap<BrokerId, MeasuredLag>,
-    /// Since when the readings have shown more records than the limit.
+    /// Since when the readings have shown more than `limit_records` records above the high
+    /// watermark.
     exceeds_limit_since: Timestamp,
     /// When a reading last showed a longer log.
     grew_at: Timestamp,
     /// When the request was sent whose response was the first with this high watermark.
     since: Timestamp,
     confirmed_at: Timestamp,
-    /// Those of the last reading, and the first reading that had them too.
+    /// The leader epoch and the ISR at the last reading. `unchanged_since` is the first reading
+    /// that had the same ones.
     conditions: Conditions,
     unchanged_since: Timestamp,
-    /// Whether a regular reading has shown it first.
+    /// Whether this high watermark was first seen in a regular reading, and not in a sample.
     is_regular: bool,
 }
 
-/// What decides whether a high watermark can move, apart from failures.
+/// The state of a partition that can move or stop its high watermark even if no broker has failed.
 #[derive(Debug, Clone, PartialEq)]
 struct Conditions {
     leader_epoch: LeaderEpoch,
     isr: BTreeSet<BrokerId>,
-    /// The high watermark then stands still although all replicas fetch (KIP-966). An unknown
-    /// minimum counts as met.
+    /// Whether the ISR is smaller than `min.insync.replicas`. The high watermark then stands still
+    /// although all replicas fetch (KIP-966). `false` if the minimum is unknown.
     is_below_min_isr: bool,
 }
 
@@ -122,7 +134,8 @@ impl Conditions {
     }
 }
 
-/// What a follower lacked in its first reading after one of its leader.
+/// A follower's lag: how many records it lacked when it was first read after a reading of its
+/// leader.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct MeasuredLag {
     records: u64,
@@ -140,13 +153,14 @@ pub(crate) struct UnfetchedRecords {
     pub(crate) still_for: Duration,
     pub(crate) is_regular: bool,
     pub(crate) records: u64,
-    /// Whether a follower may lag beyond the limit, and has not been read since its leader.
+    /// Whether a follower may lack more records than an election may delete, and has not been read
+    /// since the leader's last reading.
     pub(crate) has_unmeasured_lag: bool,
 }
 
 impl WaitingWrites {
-    /// Stores a regular reading of the leader, or a sample. `readings` has its log end offsets
-    /// already.
+    /// Stores a regular reading of the leader's offsets, or a sample (an extra reading of a few
+    /// partitions). `readings` must already contain the log end offsets of `reading`.
     pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings, is_regular: bool) {
         let Some(logs) = readings.log_end_offsets.get(&reading.broker) else {
             return;
@@ -197,7 +211,9 @@ impl WaitingWrites {
                 write.lags.clone_from(&known.lags);
             }
 
-            // The time without enough replicas is no evidence against a follower that has just joined.
+            // If the high watermark has not moved, keep the time since which the writes wait. But
+            // start anew if the ISR has just grown back to its minimum: the time before is no
+            // evidence against the follower that has joined.
             if let Some(known) = self.0.get(id)
                 && known.high_watermark == high_watermark
                 && (write.conditions.is_below_min_isr || !known.conditions.is_below_min_isr)
@@ -216,15 +232,17 @@ impl WaitingWrites {
             waiting.push((*id, write));
         }
 
-        // An error for one partition does not show that its records are replicated.
+        // Keep the old entry of a partition that this reading lacks. An error for that partition
+        // does not show that its records are replicated.
         self.0.retain(|id, _| {
             !(reading.log_end_offsets.contains_key(id) && reading.high_watermarks.contains_key(id))
         });
         self.0.extend(waiting);
     }
 
-    /// Stands in for a high watermark that a new leader does not tell. It is below the log end
-    /// offset, and counts as unchanged, because no producer gets a response meanwhile.
+    /// Returns a substitute for a high watermark that a new leader does not report yet. The
+    /// substitute is below the log end offset. It stays the same during the leader epoch, because
+    /// no producer gets a response until the leader knows its high watermark.
     fn withheld_high_watermark(
         &self,
         id: &PartitionId,
@@ -291,7 +309,8 @@ impl WaitingWrites {
         let records = write.records_lacked_at(end);
         let lag = write.lags.get(&follower);
 
-        // A follower that never responds in time must not pass for one that keeps up.
+        // If the follower's lag has not been measured for too long, count all its missing records
+        // as lag. Otherwise a follower that never responds in time would seem to keep up.
         let measured_at = lag.map_or(write.exceeds_limit_since, |lag| lag.leader_read_at);
         let is_overdue = write.confirmed_at.since(measured_at) > LOG_END_OFFSETS_READ_WITHIN;
         let missing = MissingRecords {
@@ -306,10 +325,12 @@ impl WaitingWrites {
         (missing.records > 0 || missing.lag_records > 0).then_some(missing)
     }
 
-    /// Returns the followers that lag beyond the limit of a partition, once for each partition.
+    /// Returns the in-sync followers that keep lacking more of a partition's records than an
+    /// election may delete. A follower appears once for each such partition.
     ///
-    /// A single reading can meet a large batch on its way, and among thousands of partitions one
-    /// always does. So the same partition must have been behind in several readings.
+    /// A single reading is not enough, because it can be taken while a large batch is on its way.
+    /// Among thousands of partitions, that always happens to one. So the same partition must have
+    /// been behind in several readings.
     pub(super) fn late_followers(&self, now: Timestamp) -> impl Iterator<Item = BrokerId> {
         self.0
             .values()
@@ -355,8 +376,9 @@ impl WaitingWrites {
                 let mut followers =
                     write.delayed_by(leader, partition, log_end_offset, has_stopped);
 
-                // When replication works again, followers can show that one reading before their
-                // leader. A plan must not replace it in those 5 s.
+                // Leave out the in-sync followers that have begun to fetch again. Their logs can
+                // show that one reading (5 s) before the leader's high watermark does, and no plan
+                // should replace the leader in that time.
                 followers.retain(|broker| {
                     let has_moved_on = log_end_offsets
                         .get(broker)
@@ -367,14 +389,17 @@ impl WaitingWrites {
                 let is_throttled = followers
                     .iter()
                     .any(|follower| readings.may_be_throttled(*follower, id));
-                // A new leader's high watermark stays old until its followers fetch. They can then
-                // all have the first record that waits, and still lack thousands of later ones.
+                // A follower is also behind if it has stopped fetching above the high watermark. A
+                // new leader's high watermark stays old until its followers fetch, so they can all
+                // be past it and still lack thousands of later records.
                 let are_behind = followers.iter().any(|broker| {
                     write.is_lacked_at(log_end_offset(*broker)) || has_stopped(*broker)
                 });
 
-                // Brokers need about 2 ms for each partition with a new leader epoch, and fetch
-                // none of them meanwhile. After a large failover, that can outlast every deadline.
+                // Count the time only from when the leader and these followers had applied the
+                // current leader epoch. Brokers need about 2 ms for each partition with a new
+                // epoch, and fetch none of them meanwhile. After a large failover, that can outlast
+                // every deadline.
                 let unchanged_since = followers
                     .iter()
                     .chain([&leader])
@@ -492,10 +517,11 @@ impl WaitingWrite {
             return Vec::new();
         }
 
-        // Followers that are cut off together can stop at different offsets. Only the one with the
-        // shortest log holds the high watermark, but it is no more to blame than the others.
-        // Even that log can end after the high watermark: a new leader does not know where it ends
-        // until the follower fetches.
+        // Name every follower that has stopped fetching, and not only the one at the high
+        // watermark. Followers that are cut off together can stop at different offsets, and the one
+        // with the shortest log is no more to blame than the others. Even the shortest log can end
+        // after the high watermark: a new leader does not know where it ends until the follower
+        // fetches.
         let not_fetching: Vec<BrokerId> = in_sync
             .iter()
             .copied()
@@ -517,7 +543,8 @@ impl WaitingWrite {
             .filter(|broker| log_end_offset(*broker).is_some_and(|(_, at)| at >= read_since))
             .collect();
 
-        // If all followers have the last record, their next requests do not reach the leader.
+        // If no follower is joining, name all in-sync followers. They have the last record, so it
+        // must be their next fetch requests that do not reach the leader.
         if joining.is_empty() { in_sync } else { joining }
     }
 }

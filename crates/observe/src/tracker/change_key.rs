@@ -1,4 +1,5 @@
-//! The parts of a node's observations whose change the other nodes should learn at once.
+//! Decides whether a node's observations have changed enough to send the other nodes a report at
+//! once. A `ChangeKey` holds the parts that matter for one broker.
 //!
 //! Counters that only grow are left out. The regular report contains them.
 
@@ -31,8 +32,9 @@ pub(super) enum AffectedBrokers {
     All,
 }
 
-/// The keys before a change. The first key is separate, because most facts are about one broker and
-/// then need no allocation.
+/// The `ChangeKey` of each affected broker before an observation is processed. The first key is
+/// stored outside the `Vec`, because most observations are about one broker and then need no
+/// allocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PreviousState {
     first: Option<ChangeKey>,

@@ -1,8 +1,9 @@
 //! Checks whether clients still write to the partitions of an unreachable broker, from the log end
 //! offsets of all their replicas.
 //!
-//! Only readings from after the failure count. Two readings are compared only if the leader epoch
-//! is the same, because growth under a new leader says nothing about the old one.
+//! Only readings from after the broker became unreachable are used. Two readings are compared only
+//! if the leader epoch is the same, because growth under a new leader says nothing about the old
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,42 +19,48 @@ use tanist_model::failover::observation::{
 use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::kafka::per_replica::PerReplica;
 
-/// If two readings are closer together and equal, they do not show yet that writing has stopped.
+/// Two equal log end offsets show that writing has stopped only if they were read at least this far
+/// apart.
 const COMPARE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
-/// Time from the failure to the first request. By then, a dead broker is usually known to lag, and
-/// the other brokers are spared the request.
+/// The time from a broker becoming unreachable to the first request for its partitions' log end
+/// offsets. By then, a dead broker is usually known to lag in the metadata log, and the request is
+/// not needed.
 const FIRST_PROBE_DELAY: Duration = Duration::from_millis(150);
 
 /// Time between two requests. It is longer than [`COMPARE_INTERVAL_MIN`], so that the readings can
 /// be compared.
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
-/// The most extra requests. After that, regular polling provides new readings.
+/// The most extra requests for log end offsets that are sent for one unreachable broker. After
+/// that, regular polling provides new readings.
 const PROBES_MAX: u32 = 10;
 
-/// The same if a failover waits for [`ClientTraffic::Stopped`].
+/// The most extra requests for log end offsets while a failover waits for
+/// [`ClientTraffic::Stopped`]. It replaces `PROBES_MAX` in that case.
 const PROBES_UNTIL_STOPPED_MAX: u32 = 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClientTrafficCheck {
     unreachable_at: Timestamp,
     led_partitions: BTreeSet<PartitionId>,
-    /// Their replicas outside of the ISR.
+    /// The replicas of `led_partitions` that are not in the ISR.
     out_of_sync: BTreeSet<(PartitionId, BrokerId)>,
     replicas: BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>,
-    /// Followers that lag keep growing without clients, so they do not count before `caught_up_at`.
+    /// The followers that lagged when the leader became unreachable. Their logs can grow without
+    /// any client while they catch up, so their readings are ignored before `caught_up_at`.
     lagging: BTreeSet<(PartitionId, BrokerId)>,
     caught_up_at: Timestamp,
     probed_at: Timestamp,
     probes: u32,
-    /// Cached, because it is read at every event.
+    /// Whether clients still write, as derived from `replicas`. It is cached, because it is read at
+    /// every event.
     progress: ClientTraffic,
     /// Whether a failover waits for [`ClientTraffic::Stopped`].
     looks_for_stop: bool,
     /// Whether one of the partitions was busy until the failure, or later.
     was_busy: bool,
-    /// For how long the readings have shown no replica grow.
+    /// For how long no replica has grown, according to the readings.
     still_for: Duration,
 }
 
@@ -100,12 +107,14 @@ impl ClientTrafficCheck {
         }
     }
 
-    /// Notes how long the followers need for the records from before the failure.
+    /// Notes which followers lag, and estimates when they will have fetched the records that were
+    /// written before the leader became unreachable.
     pub(super) fn note_lags(&mut self, missing_records: &PerReplica<MissingRecords>) {
         for &id in &self.led_partitions {
             for (follower, missing) in missing_records.replica_values(id) {
                 if missing.lags_beyond_limit() {
-                    // The limit is a second of the traffic.
+                    // `limit_records` is one second of the partition's traffic, so this is the lag
+                    // in seconds.
                     let lag =
                         Duration::from_secs(missing.lag_records / missing.limit_records.max(1) + 1);
                     let caught_up_at = self.unreachable_at.plus(lag.min(FENCED_WITHIN));
@@ -120,7 +129,8 @@ impl ClientTrafficCheck {
         self.looks_for_stop = reachability == Reachability::Closed;
     }
 
-    /// Looks for a busy partition of the unreachable broker among the logs of another one.
+    /// Notes whether any partition of the unreachable broker was busy until its failure. `logs` are
+    /// the replicas on one other broker.
     pub(super) fn note_busy_logs(&mut self, mut logs: impl Iterator<Item = ReplicaLogEndOffset>) {
         if !self.looks_for_stop || self.was_busy {
             return;
@@ -167,8 +177,9 @@ impl ClientTrafficCheck {
         &self.led_partitions
     }
 
-    /// Kafka's own rebalance can give an unreachable broker partitions again. These need new
-    /// requests.
+    /// Updates the partitions that the unreachable broker leads. Kafka's own leader rebalance can
+    /// give it partitions back. Their traffic must be checked too, so the count of requests then
+    /// starts again.
     pub(super) fn update_led(&mut self, broker: BrokerId, metadata: &ClusterMetadata) {
         let led_now = led_user_partitions(broker, metadata);
         let has_gained = !led_now.is_subset(&self.led_partitions);
@@ -177,7 +188,8 @@ impl ClientTrafficCheck {
         }
         self.was_busy &= led_now == self.led_partitions;
 
-        // A replica that has joined the ISR has grown by catching up, so its comparison begins anew.
+        // Forget the readings of a replica that has just joined the ISR. Its log grew because it
+        // caught up, which says nothing about clients.
         let out_of_sync_now = out_of_sync(&led_now, metadata);
         for joined in self.out_of_sync.difference(&out_of_sync_now) {
             self.replicas.remove(joined);
@@ -236,15 +248,17 @@ impl ClientTrafficCheck {
     }
 }
 
-/// Returns the time from the last growth of any replica to the newest reading. `None` without one.
+/// Returns the time from the last growth of any replica to the newest reading. Returns `None` if
+/// there is no reading.
 fn still_for(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> Option<Duration> {
     let grew_at = replicas.values().map(|replica| replica.still_since).max()?;
     let read_at = replicas.values().map(|replica| replica.sent_at).max()?;
     Some(read_at.since(grew_at))
 }
 
-/// Judges each partition by its longest log. A shorter one also grows while it catches up, and its
-/// last reading stays if its replica is removed or its broker fails.
+/// Returns whether clients still write, judging each partition by the replica with the longest log.
+/// A shorter log would mislead: it also grows while it catches up, and its last reading is kept
+/// even after the replica is removed or its broker fails.
 fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> ClientTraffic {
     let mut longest: BTreeMap<PartitionId, &ReplicaGrowth> = BTreeMap::new();
     for ((partition, _), replica) in replicas {

@@ -1,9 +1,9 @@
 //! Finds brokers that respond, but do not do their work. Kafka notices none of this.
 //!
-//! Tanist writes no test records. The clients' own traffic is the probe: where they do not write,
-//! they do not wait either. `readings/fetching.rs` judges leaders and followers, and `rules` disks.
-//! `samples` reads a few partitions every second while they look suspicious. The result is this
-//! node's vote, not a finding.
+//! Tanist writes no test records, but watches the clients' own traffic. A failure that no traffic
+//! reveals makes no client wait either. `readings/fetching.rs` judges leaders and followers, and
+//! `rules.rs` judges disks. `samples.rs` reads a few partitions every second while they look
+//! suspicious. The result is this node's vote, not a finding.
 
 mod rules;
 mod samples;
@@ -22,8 +22,9 @@ use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
 use tanist_model::kafka::metadata::ClusterMetadata;
 
-/// Brokers apply all elections of one batch before its first partition works. From this number on,
-/// they get as much time for that as after a start.
+/// If at least this many partitions get a new leader at once, they get as much time to settle as
+/// after a broker's start. Brokers apply all elections of one batch before the first of these
+/// partitions works.
 const MANY_LEADERS: usize = 100;
 
 /// What the other probes show of a broker.
@@ -41,11 +42,12 @@ pub(super) struct GrayFailures {
     sample_due_at: Timestamp,
     /// The last metadata.
     metadata: Option<Arc<ClusterMetadata>>,
-    /// For partitions with a new leader epoch: until then, their high watermark may stand still for
-    /// that reason.
+    /// For each partition with a new leader epoch, the time until which the epoch change alone may
+    /// keep its high watermark from moving.
     partitions_settled_at: BTreeMap<PartitionId, Timestamp>,
     lags: BTreeMap<BrokerId, LagEpisode>,
-    /// When each broker last had a lasting lag. Until then, that explains why it did not fetch.
+    /// When each broker last lagged in the metadata log for a suspiciously long time. Up to that
+    /// time, the lag explains why the broker did not fetch.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
     current: BTreeMap<BrokerId, GrayEvidence>,
     last_seen_at: BTreeMap<BrokerId, Timestamp>,
@@ -65,7 +67,9 @@ impl GrayFailures {
         }
     }
 
-    /// Restarts the clock of each partition that is new or has a new leader epoch, and of no other.
+    /// Gives each partition that is new or has a new leader epoch some time to settle. Until that
+    /// time, waiting writes in this partition are no evidence against a broker. Other partitions
+    /// are not affected.
     fn note_leaders(&mut self, now: Timestamp, readings: &Readings) {
         let Some(current) = &readings.metadata else {
             return;
@@ -155,8 +159,9 @@ impl GrayFailures {
         }
     }
 
-    /// A lag ends only when the broker is known to have caught up. It is unknown for a second after
-    /// each change of the active controller.
+    /// Notes since when each broker has lagged in the metadata log. A lag ends only when the broker
+    /// is known to have caught up. An unknown state does not end it, because the state is unknown
+    /// for a second after each change of the active controller.
     fn note_lags(&mut self, now: Timestamp, signs: &BTreeMap<BrokerId, BrokerSigns>) {
         self.lags.retain(|broker, _| {
             signs
@@ -202,8 +207,9 @@ impl GrayFailures {
         );
 
         for (&broker, &lag) in &self.lags {
-            // If several brokers that respond begin to lag together, the controller or its network
-            // is the more likely cause. But the brokers of a rack can share their storage.
+            // If several responding brokers begin to lag together, the controller or its network is
+            // a more likely cause than their disks. Brokers in one rack can share their storage,
+            // though, so they are blamed once the lag has lasted until the deadline.
             let is_overdue = readings
                 .stuck_deadline()
                 .is_some_and(|deadline| now.since(lag.since) >= deadline);
@@ -258,10 +264,12 @@ impl GrayFailures {
             .is_some_and(|evidence| evidence.kind == kind)
     }
 
-    /// Returns the end of a broker's last pause or lag, which stops all its work at once.
+    /// Returns since when a broker has worked undisturbed: the end of its last pause, or of its
+    /// last lag in the metadata log. Either one also stops its replication.
     ///
-    /// Each such disturbance restarts the clock, so it delays a finding, but never hides one.
-    /// Returns `None` if the broker does not respond, which is left to the timeout (decision 11).
+    /// Stalled replication is held against the broker only from this time on. So a disturbance
+    /// delays a finding, but never hides one. Returns `None` if the broker does not respond: the
+    /// ping timeout handles that case (decision 11).
     fn works_since(
         &self,
         broker: BrokerId,
@@ -346,7 +354,8 @@ fn share_rack(one: BrokerId, other: BrokerId, readings: &Readings) -> bool {
     first.is_some() && first == second
 }
 
-/// Returns the parts of the evidence whose change the other nodes should learn at once.
+/// Returns the parts of the evidence that make up this node's votes. When they change, the other
+/// nodes get a report at once.
 fn votes(
     evidence: &BTreeMap<BrokerId, GrayEvidence>,
 ) -> impl Iterator<Item = (BrokerId, FindingKind, bool, bool)> {

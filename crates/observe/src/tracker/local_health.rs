@@ -11,7 +11,8 @@ use tanist_model::failover::observation::LocalHealthSample;
 
 const SCORE_MAX: u8 = 8;
 
-/// Delays from which a node worsens its score.
+/// A timer or an fsync that is delayed by more than these limits makes the node's health score
+/// worse.
 const TIMER_LAG_MAX: Duration = Duration::from_millis(100);
 const FSYNC_TIME_MAX: Duration = Duration::from_millis(200);
 

@@ -1,8 +1,8 @@
 //! Tracks whether each broker follows the metadata log.
 //!
-//! A new metadata record shows when any *other* broker reaches a higher offset. A broker that
-//! reaches it too is alive. A broker lags if it lacks a record that another broker had 40 ms
-//! earlier. Every metadata record counts.
+//! Tanist sees that a new metadata record exists when any *other* broker reaches a higher offset. A
+//! broker that reaches this offset too is alive. A broker lags if it lacks a record that another
+//! broker had 40 ms earlier. Every metadata record is used for this test.
 //!
 //! If the disks of all running brokers hang, none is ahead of another. So after 10 s in which no
 //! broker has fetched a committed record, they are compared with the controllers.
@@ -26,8 +26,8 @@ use tanist_model::failover::observation::{MetadataLag, MetadataLagState, QuorumR
 /// were at most 39 ms behind, apart from about one pause a minute of 44 to 305 ms.
 const LAG_GRACE: Duration = Duration::from_millis(40);
 
-/// How many records must follow a change of the active controller before the lag counts. Kafka
-/// writes about two a second.
+/// After a change of the active controller, the brokers' metadata lag is unknown until this many
+/// new metadata records have been written. Kafka writes about two a second.
 const SETTLE_RECORDS: u32 = 2;
 
 #[derive(Debug, Clone, Default)]
@@ -38,7 +38,8 @@ pub(super) struct MetadataLagTracker {
     /// Metadata records since the active controller changed.
     new_records: u32,
     highest_offset: u64,
-    /// Since when each reading has shown committed records beyond that offset.
+    /// Since when every reading has shown committed metadata records beyond `highest_offset`, which
+    /// no broker has fetched.
     all_behind_since: Option<Timestamp>,
     /// The highest offsets over time, oldest first. Only the first reading may be older than the
     /// grace period.
@@ -65,7 +66,7 @@ struct BrokerPosition {
     unreachable: Option<UnreachableSince>,
     /// The broker's offset in the last reading that named it.
     offset: u64,
-    /// The number of ISRs that it shared with others in the last metadata.
+    /// In how many ISRs the broker was together with other brokers, in the last metadata.
     shared_isrs: u32,
     /// See [`MetadataLag::stalled_for`].
     stalled_since: Option<Timestamp>,
@@ -85,7 +86,9 @@ impl MetadataLagTracker {
             return;
         }
 
-        // Brokers that were cut off from the controllers need a moment to catch up.
+        // After a long time without a reading, the brokers may have been cut off from the
+        // controllers too. They need a moment to catch up, so the time for which all are behind
+        // starts anew.
         if reading.sent_at.since(self.sent_at) > METADATA_LAG_AGE_MAX {
             self.all_behind_since = None;
         }
@@ -187,7 +190,8 @@ impl MetadataLagTracker {
         }
     }
 
-    /// Notes in how many ISRs a broker is. Only a broker that fetches can join one.
+    /// Notes in how many ISRs a broker is. If it has joined one, it is no longer regarded as
+    /// stalled, because only a broker that fetches can join an ISR.
     pub(super) fn note_shared_isrs(&mut self, broker: BrokerId, shared_isrs: u32) {
         let Some(tracked) = self.brokers.get_mut(&broker) else {
             return;
@@ -202,8 +206,8 @@ impl MetadataLagTracker {
         self.history.len()
     }
 
-    /// Returns the time up to which the broker's lag covers all metadata records. A newer record may
-    /// still be in its grace period.
+    /// Returns the time up to which the broker has been checked against every metadata record. The
+    /// broker may lack a newer record without being reported as lagging, because of `LAG_GRACE`.
     pub(super) fn judged_until(&self, broker: BrokerId) -> Option<Timestamp> {
         Some(self.brokers.get(&broker)?.judged_until)
     }

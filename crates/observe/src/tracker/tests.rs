@@ -64,7 +64,8 @@ impl Story {
         story
     }
 
-    /// The same brokers, after they have fetched the metadata log up to offset 12 at 1000 ms.
+    /// The brokers of `healthy`, after they have fetched the metadata log up to offset 12 at 1000
+    /// ms.
     fn caught_up() -> Self {
         let mut story = Self::healthy();
         for (ms, offset) in [(0, 10), (500, 11), (1000, 12)] {

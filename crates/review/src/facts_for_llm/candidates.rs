@@ -28,7 +28,7 @@ struct Group {
     partitions: usize,
     chosen: Option<BrokerId>,
     kafka_choice: Option<BrokerId>,
-    /// The chosen one is the first.
+    /// The candidates for leader, beginning with the one that the plan has chosen.
     candidates: Vec<CandidateFacts>,
 }
 
@@ -63,12 +63,13 @@ enum RackRelation {
     NoFailedBroker,
 }
 
-/// Returns one statement for each of the groups whose new leader is the least complete, and one for
-/// all others. So a bad choice cannot hide behind many good ones.
+/// Describes the plan's choices of leaders to the model. The groups of partitions whose new leader
+/// is furthest behind get one statement each, and all other groups share one. So a bad choice
+/// cannot hide behind many good ones.
 pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
     let mut choices = plan.choices.clone();
 
-    // A failback also lists partitions that keep their leader.
+    // Leave out the partitions that keep their leader. The plan of a failback lists those too.
     let partitions = &snapshot.metadata.partitions;
     for choice in choices.iter_mut().filter(|choice| choice.chosen.is_some()) {
         choice.partitions = choice
@@ -114,7 +115,9 @@ pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> 
     statements
 }
 
-/// Gives the lags of this age something to compare with. `None` if there are none.
+/// Returns a statement that tells the model how much apparent lag is only measurement noise. It
+/// covers the choices whose log end offsets have the given `age`. Returns `None` if there are no
+/// such choices.
 fn about_noise(
     age: LogEndOffsetsAge,
     choices: &[LeaderChoice],
@@ -153,7 +156,8 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
         })
         .map(|candidate| candidate.broker);
 
-    // A failback or an undo has no scores. Its rivals are in the ISR of all these partitions.
+    // A failback or an undo has no scored candidates. As the alternatives, show the brokers that
+    // are in the ISR of all these partitions.
     let mut in_sync = BTreeSet::new();
     if plan.failed_brokers().next().is_none() {
         let partitions = choice
@@ -208,7 +212,8 @@ fn result_text(result: &CandidateResult) -> String {
         }
     };
 
-    // These count before the score, so they explain why a higher score can win.
+    // Tanist ranks candidates by the facts below before it compares their scores. They tell the
+    // model why a candidate with a worse score can win.
     let promotion = match score.promotion {
         Promotion::Prefer => ", preferred by the operators",
         Promotion::Neutral => "",

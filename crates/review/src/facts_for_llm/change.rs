@@ -19,10 +19,11 @@ use tanist_text::render::failover::house_rules::{Receivers, change_figures};
 use tanist_text::render::formatting::count_text;
 use tanist_text::render::sentences::past_problem;
 
-/// How many different values before and after the model sees.
+/// The most statements of the form "changes from ... to ..." that the model sees for one change.
 const DIFFERENCES_MAX: usize = 6;
 
-/// Longer values of settings are lists, or free text such as house rules.
+/// A setting's value is hidden from the model if it is longer than this. Longer values are lists,
+/// or free text such as house rules.
 const VALUE_CHARS_MAX: usize = 20;
 
 /// Returns what the language model is asked about a change before its first step. `wall_ms` is in
@@ -136,7 +137,8 @@ fn undo_text(plan: &ChangePlan) -> &'static str {
     }
 }
 
-/// Kafka lists a broker with a gray failure as active.
+/// Returns a statement for each broker with an open incident. The metadata does not show all of
+/// them, because Kafka lists a broker with a gray failure as active.
 fn open_outages(brokers: &BTreeMap<BrokerId, BrokerStatus>) -> Vec<String> {
     brokers
         .iter()
@@ -193,7 +195,8 @@ fn differences(plan: &ChangePlan) -> BTreeSet<String> {
                     }
                 }
             }
-            // The settings of a change that cleans up after itself are only its throttle.
+            // Skip the settings of a change that has a clean-up step. They are only its temporary
+            // replication throttle.
             ChangeStep::ChangeSettings { settings } if plan.finally.is_none() => {
                 for setting in settings {
                     let from = if is_known {
@@ -258,7 +261,8 @@ fn recovery_statements(plan: &ChangePlan) -> Vec<String> {
 }
 
 fn setting_text(name: &str, from: Option<&str>, to: Option<&str>) -> String {
-    // Tanist changes only settings that it knows, but those about people contain a person's name.
+    // The names of settings are safe to show, because Tanist changes only settings that it knows.
+    // The exception is a setting about a person, whose name contains the person's name.
     if PersonSetting::from_name(name).is_some() {
         return "The access of a person changes.".to_owned();
     }

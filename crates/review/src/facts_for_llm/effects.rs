@@ -16,7 +16,8 @@ use tanist_text::render::formatting::{count_text, duration_text};
 const ISR_SHRINKS_TO_LEADER: &str = "Kafka alone drops the followers from the ISR, by default \
     after 30 s. No other broker can take over after that.";
 
-/// Returns `None` for the step of a change.
+/// Returns a statement about what it costs clients if the plan waits. Returns `None` for the step
+/// of a change.
 pub(crate) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String> {
     let cost = match plan.origin {
         _ if plan.isolated_broker().is_some() => {
@@ -51,7 +52,8 @@ pub(crate) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
     Some(format!("Cost of waiting: {cost}"))
 }
 
-/// Names the traffic that depends on the failed brokers in the role in which they have failed.
+/// Describes the traffic that a failure affects: that of the partitions which the failed brokers
+/// lead, and that of the partitions in which they are in-sync followers that no longer fetch.
 fn affected_traffic(kind: FindingKind, plan: &Plan, snapshot: &Snapshot) -> String {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let not_fetching = failed_followers(plan.failed_brokers());
@@ -111,8 +113,8 @@ fn failed_followers(
         .collect()
 }
 
-/// Returns the partitions that the plan moves, and those with a failed broker in the ISR. A recorded
-/// snapshot has all of these, but not the whole cluster.
+/// Returns the partitions that the plan moves, and those with a failed broker in the ISR. The
+/// snapshot in an audit record keeps all of these, although it leaves out the rest of the cluster.
 fn concerned_partitions(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<PartitionId> {
     let failed: BTreeSet<BrokerId> = plan
         .failed_brokers()
@@ -145,7 +147,8 @@ pub(crate) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) 
         if let Some(partition) = metadata.partitions.get(&id) {
             let minimum = partition.min_isr(metadata.topics.get(&id.topic));
             let mut working = &partition.isr - &not_fetching;
-            // A slow follower still works where it leads.
+            // A broker that has failed only as a follower still stores the records of the
+            // partitions that it leads.
             working.extend(
                 partition
                     .leader
@@ -173,7 +176,8 @@ pub(crate) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) 
         }
     }
 
-    // An unknown minimum counts as leaving nothing to spare.
+    // The weakest ISR has the fewest replicas above its `min.insync.replicas`. If that minimum is
+    // unknown, assume that the ISR is exactly at it.
     let weakest = isrs
         .values()
         .map(|(isr, minimum)| (isr.len(), *minimum))

@@ -92,7 +92,7 @@ fn about_gray_failure(finding: &Finding, snapshot: &Snapshot) -> Vec<String> {
     statements
 }
 
-/// Says what shows that a broker works again, and since when.
+/// Returns statements with the evidence that a broker works again, and since when it does.
 pub(crate) fn about_recovery(
     broker: BrokerId,
     plan: &Plan,
@@ -182,7 +182,8 @@ pub(crate) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
             "The diagnosis is that {}.",
             kind.problem(&broker.to_string())
         ),
-        // The failover itself ends the signs of these two failures.
+        // In the next two cases, the missing finding does not prove a repair: the failover itself
+        // has ended the signs of the failure.
         (None, _) if snapshot.may_lead(broker).is_suspected() => format!(
             "The failure of {broker} shows only in partitions that it leads, so only a canary \
              partition can show whether it is repaired."
@@ -216,7 +217,8 @@ pub(crate) fn probes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> 
             continue;
         };
 
-        // The time since the reachability changed would leave out the whole timeout.
+        // Use the time since the broker's last response. The time since it became unreachable would
+        // be too short by the whole timeout.
         let silent_for = snapshot
             .reports
             .get(&node)
@@ -258,7 +260,8 @@ fn ping_result(vote: &Vote) -> Option<&'static str> {
     })
 }
 
-/// Returns a clause for each fact that is no failure, but speaks against a broker.
+/// Returns a clause for each warning sign about a broker that is not a failure, such as long pauses
+/// or slow responses.
 fn weaknesses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vec<String> {
     let mut clauses = Vec::new();
     if let pauses @ 1.. = votes::long_pauses(broker, snapshot, policy) {
@@ -288,8 +291,8 @@ fn weaknesses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vec<Str
     clauses
 }
 
-/// Says whether a broker stores Kafka's metadata log. It needs its process, a disk and the
-/// controllers for that, but no client.
+/// Says whether a broker still stores Kafka's metadata log. If it does, its process, its disk and
+/// its link to the controllers work, even if no client can reach it.
 pub(crate) fn metadata_log(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
     catch_up_text(broker, votes::catch_up(broker, snapshot, policy))
 }
@@ -312,7 +315,8 @@ fn catch_up_text(broker: BrokerId, catch_up: CatchUpResult) -> String {
     }
 }
 
-/// Says what is wrong with the rest of the cluster, which has all new leaders of a failover.
+/// Says what is wrong with the brokers other than `subjects`. This matters because a failover takes
+/// all its new leaders from them.
 pub(crate) fn about_other_brokers(
     subjects: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,

@@ -1,4 +1,5 @@
-//! Which replies count, and what follows from them. The statements are those of [`fixture`].
+//! Tests which replies of the model are accepted, and what follows from them. The replies cite the
+//! statements of [`fixture`].
 
 use expect_test::expect;
 use proptest::prelude::*;

@@ -1,8 +1,9 @@
 //! A wrapper around sled 0.34.7 that turns panics into errors.
 //!
-//! sled panics on most damaged files. Its flush only calls `sync_file_range`, and after a crash it
-//! cannot open a folder with an unfinished `snap.*.generating` file. This module works around all
-//! three. After a panic or an I/O error, the engine must be dropped and not be used again.
+//! This module works around three problems of sled. It panics on most damaged files. Its flush only
+//! calls `sync_file_range`. And after a crash, it cannot open a folder with an unfinished
+//! `snap.*.generating` file. After a panic or an I/O error, the engine must be dropped and not be
+//! used again.
 
 use std::fs::{self, File};
 use std::io;
@@ -20,8 +21,9 @@ use tanist_platform::clock;
 /// with 8 MiB.
 const CACHE_BYTES: u64 = 1024 * 1024;
 
-/// After a store is dropped, sled's background tasks keep the lock for a moment. If it stays locked
-/// for longer, another process uses it.
+/// How long opening waits for sled's file lock. After a store is dropped, sled's background tasks
+/// keep the lock for a moment. If it stays locked for longer than this, another process uses the
+/// store.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

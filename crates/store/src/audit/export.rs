@@ -8,7 +8,7 @@ use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{ClusterId, RecordIndex};
 
-/// A part of the chain that leaves nothing out: a gap, or records that follow each other.
+/// One contiguous part of the audit log: either a gap, or a run of consecutive records.
 #[derive(Debug)]
 pub struct ChainPart {
     /// The head before this part.
@@ -122,8 +122,8 @@ impl Export {
         Ok(Some(block))
     }
 
-    /// Returns the last exported record. After the export, a verifier can use it to detect missing
-    /// lines.
+    /// Returns the index and the hash of the last exported record. After the export, a verifier can
+    /// use them to detect missing lines.
     pub fn head(&self) -> ChainHead {
         self.head
     }

@@ -166,7 +166,8 @@ impl Folder {
         Ok(moved_to)
     }
 
-    /// Converts an error that does not mean damage.
+    /// Converts an error of sled to an `OpenError`. Use it only where the error is no reason to
+    /// move the store away and replace it.
     pub(super) fn engine_refused(&self, error: EngineError) -> OpenError {
         match error {
             EngineError::Locked => OpenError::Locked { path: self.store() },
@@ -230,8 +231,8 @@ fn identity_bytes(identity: &Identity) -> Vec<u8> {
     bytes
 }
 
-/// Returns `None` if the checksum is wrong. A damaged file must not look like the store of another
-/// node.
+/// Parses the identity file. Returns `None` if its checksum is wrong, so that a damaged file is not
+/// mistaken for that of another node.
 fn read_identity(bytes: &[u8]) -> Option<IdentityFile> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (line, checksum) = text.split_once('\n')?;

@@ -20,7 +20,8 @@ use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 
-/// The size of a sled batch in bytes. A batch blocks all other sled databases in the process.
+/// A sled batch is written once it has this many bytes. It is kept small, because a batch blocks
+/// all other sled databases in the process.
 const BATCH_BYTES: usize = 256 * 1024;
 
 #[derive(Debug)]
@@ -195,8 +196,9 @@ impl History {
     }
 }
 
-/// Collects writes in batches. Writes piece 0 of a record last, so that an incomplete record does
-/// not count as stored.
+/// Collects writes to sled in batches. An audit record is stored in pieces, and its piece 0 is
+/// written last. A record without piece 0 is not regarded as stored, so a crash cannot leave half a
+/// record.
 struct BatchWriter<'a> {
     engine: &'a Engine,
     batch: Batch,
@@ -278,7 +280,8 @@ struct Scan {
     orphans: Vec<Vec<u8>>,
 }
 
-/// Reads and checks the whole store: first the chain, then what follows it, then the indexes.
+/// Reads and checks the whole store: first the hash chain, then any leftovers of an unfinished
+/// append after its end, then the indexes.
 fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
     let Some(gaps) = read_gaps(tree)? else {
         return Ok(Err("the list of gaps is damaged".to_owned()));
@@ -356,7 +359,8 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
     }))
 }
 
-/// The number and sum of index entries. Compares two sets of any size without sorting them.
+/// The number of index entries, and the sum of their hashes. With it, two sets of entries of any
+/// size can be compared without sorting them.
 #[derive(Default, PartialEq, Eq)]
 struct IndexChecksum {
     count: u64,

@@ -15,8 +15,8 @@ use tanist_model::failover::decision::Decision;
 use tanist_model::failover::plan::{Action, Move, Origin, Plan};
 
 impl IndexKeys {
-    /// Derives the keys from a record. If it opens an incident or a change, `index` becomes that
-    /// ID.
+    /// Derives the keys from a record. If the record opens an incident or a change, `index` becomes
+    /// the ID of that incident or change.
     pub fn from_record(index: RecordIndex, record: &AuditRecord) -> Self {
         let mut mentioned = MentionedIds::default();
         mentioned.add_body(&record.body);

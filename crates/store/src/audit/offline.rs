@@ -1,5 +1,5 @@
-//! Reads the store of a stopped node. sled writes whenever it opens a folder, so this works on a
-//! copy and leaves the evidence as it is.
+//! Reads the audit store of a stopped node. sled writes to every folder that it opens, so this
+//! works on a copy and leaves the original unchanged.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -73,7 +73,8 @@ fn copy_store(store: &Path, copy: &Path) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(copy)?;
     for entry in fs::read_dir(store)? {
         let entry = entry?;
-        // The only folder is `blobs`, which `PIECE_BYTES` keeps empty.
+        // Copy only files. sled's only subfolder is `blobs`, and that stays empty because no value
+        // is longer than `PIECE_BYTES`.
         if entry.path().is_file() {
             let mut target = File::create(copy.join(entry.file_name()))?;
             io::copy(&mut File::open(entry.path())?, &mut target)?;

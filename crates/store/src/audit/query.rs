@@ -26,8 +26,8 @@ pub enum RecordFilter {
         from_ms: u64,
         to_ms: u64,
     },
-    /// The records with the lowest and the highest index in such a range, in this order. Clocks can
-    /// jump, so these need not be the earliest and the latest one.
+    /// Two records from a range of wall-clock time: the one with the lowest index, then the one
+    /// with the highest. Clocks can jump, so these need not have the earliest and the latest time.
     WallTimeEnds {
         from_ms: u64,
         to_ms: u64,

@@ -162,12 +162,13 @@ impl Service {
         };
         let result = require_space(&self.folder)
             .and_then(|()| quarantine(&self.folder, &self.identity, expected, why.to_owned()));
-        // If the store was moved away, only the empty one is missing, and a new attempt can create
-        // it.
+        // After an error, keep distrusting the store only if its folder is still there. If it has
+        // been moved away, the next attempt only needs to create an empty store.
         self.use_opened(result, self.folder.has_store())
     }
 
-    /// Uses the store if it was opened. `distrusted` applies otherwise.
+    /// Puts the store into use if `result` is a success. After an error, the store stays down, and
+    /// `distrusted` says whether the next attempt must replace its data.
     fn use_opened(&mut self, result: Opened, distrusted: bool) -> Result<OpenedStore, OpenError> {
         let (history, opened) = result.inspect_err(|error| {
             self.state = State::Down {

@@ -74,7 +74,8 @@ pub enum StoreError {
     Stopped,
 }
 
-/// A damaged data directory may lack a vote of this node, so it must not be used again.
+/// The advice in the errors about a damaged data directory. Such a directory may have lost a Raft
+/// vote of this node, so it must not be used again.
 const REJOIN: &str = "move the directory away and run `tanist node init`";
 
 impl StoreError {

@@ -23,7 +23,8 @@ const UNFINISHED: &str = "unfinished";
 /// The number of writes in a prepared directory that was never used.
 const INITIAL_WRITES: u64 = 1;
 
-/// A small cache is enough, because the peer keeps almost everything in memory.
+/// The size of redb's cache. A small one is enough, because the Raft peer keeps almost everything
+/// in memory.
 const CACHE_BYTES: usize = 8 << 20;
 
 pub(super) fn init(
@@ -41,8 +42,8 @@ pub(super) fn init(
     drop(database);
     WriteCounter::create(&unfinished(WRITE_COUNTER_FILE), store_id, INITIAL_WRITES)?;
 
-    // Rename the database first. If the write counter file is then missing, the database shows that
-    // it was never used.
+    // Rename the database first. If a crash then leaves the write counter file missing, the
+    // database's count of writes shows that it was never used, and the file can safely be created.
     for name in [DATABASE_FILE, WRITE_COUNTER_FILE] {
         fs::rename(unfinished(name), dir.join(name)).map_err(failed)?;
     }

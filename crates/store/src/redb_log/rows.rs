@@ -68,7 +68,7 @@ pub(super) fn write_persist(
     }
 
     if let Some(cut) = persist.compact_up_to {
-        // If the entry is missing, it was deleted earlier.
+        // If the entry at `cut` is missing, the log has already been compacted that far.
         let last_removed = match log.get(cut.0).map_err(failed)? {
             Some(value) => read_entry(dir, cut.0, value.value())?,
             None => return Ok(()),

@@ -16,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::error::StoreError;
 
-/// The two slots are written in turn. If a crash damages one, the other still has the previous
-/// count.
+/// The size of each of the file's two slots for the count. They are written in turn, so if a crash
+/// damages one, the other still has the previous count.
 const SLOT_BYTES: u64 = 512;
 const SLOTS: u64 = 2;
 const MAGIC: &[u8; 8] = b"tnstgrd1";

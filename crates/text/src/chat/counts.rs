@@ -1,5 +1,6 @@
-//! The numbers of replicas and partitions in a sentence. Similar sentences cannot tell "to 12" from
-//! "by 12", or which number belongs to which word.
+//! Reads the numbers of replicas and partitions in a sentence. The comparison with known sentences
+//! is not enough for that: it cannot tell "to 12" from "by 12", or which number belongs to which
+//! word.
 
 use super::memory::Memory;
 use super::things::{Item, Kind};
@@ -8,10 +9,12 @@ use super::things::{Item, Kind};
 const BEFORE_DIFFERENCE: [&str; 7] = ["by", "add", "adding", "another", "+", "remove", "drop"];
 const AFTER_DIFFERENCE: [&str; 6] = ["more", "additional", "extra", "new", "fewer", "less"];
 
-/// People name these numbers as the reason for a change.
+/// A number before one of these words is not the requested value. People mention it as the reason
+/// for a change, as in "for 12 consumers".
 const OTHER_UNITS: [&str; 5] = ["consumers", "producers", "brokers", "racks", "instances"];
 
-/// What a number counts. The names are those of the commands.
+/// What a number in a sentence counts. The names of the variants are also those of the `tanist
+/// change` commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::EnumString, strum::Display)]
 #[strum(serialize_all = "snake_case")]
 pub(super) enum Unit {
@@ -25,7 +28,8 @@ enum Sense {
     Difference,
 }
 
-/// A number. `None` means that the sentence leaves this open.
+/// A number in a sentence, with what it counts and whether it is a total or a difference. A field
+/// is `None` if the sentence leaves that open.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Count<'a> {
     number: &'a str,
@@ -34,7 +38,8 @@ pub(super) struct Count<'a> {
 }
 
 impl Count<'_> {
-    /// Returns `None` for a difference of replicas, because their command takes only a total.
+    /// Returns the command that applies this number to `topic`. Returns `None` for a difference of
+    /// replicas, because `change replicas` takes only a total.
     pub(super) fn command(self, unit: Unit, topic: &str) -> Option<String> {
         let option = match (unit, self.sense) {
             (Unit::Replicas, Some(Sense::Difference)) => return None,
@@ -97,7 +102,8 @@ pub(super) fn counts<'a>(items: &'a [Item], memory: &Memory) -> Vec<Count<'a>> {
     counts
 }
 
-/// Returns a guessed command with its number used as in the sentence. `None` if it cannot be.
+/// Corrects the number in a guessed command, so that it has the value and the meaning (total or
+/// difference) that it has in the sentence. Returns `None` if the command cannot be made to fit.
 pub(super) fn corrected(command: &str, counts: &[Count<'_>]) -> Option<String> {
     let words: Vec<&str> = command.split(' ').collect();
     let (unit, topic, number, options) = match words.as_slice() {

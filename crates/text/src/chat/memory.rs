@@ -16,7 +16,7 @@ const LETTERS: u32 = 1;
 /// Sentences that are less similar, in thousandths, have nothing to do with each other.
 const SIMILAR_MIN: u32 = 100;
 
-/// Only the most similar sentences are compared in detail.
+/// Only this many of the most similar known sentences are compared in detail.
 const COMPARED_MAX: usize = 80;
 
 /// `sentences.toml`, which explains the fields.
@@ -50,7 +50,7 @@ pub(super) struct Entry {
 #[derive(Debug)]
 struct Known {
     entry: usize,
-    /// The names of its slots, in order.
+    /// The names of the sentence's placeholders, such as `topic` for `{topic}`, in order.
     slots: Vec<String>,
     kinds: Vec<Kind>,
     /// The sum of the weights of all its features.
@@ -61,7 +61,7 @@ struct Known {
 pub(super) struct Memory {
     entries: Vec<Entry>,
     fillers: BTreeSet<String>,
-    /// The word that stands for each synonym.
+    /// Maps each synonym to the usual word that replaces it.
     synonyms: BTreeMap<String, String>,
     /// For a part of a command, the words that ask for its opposite.
     opposites: BTreeMap<String, String>,
@@ -89,7 +89,7 @@ pub(super) enum GuessedMeaning {
     Explanation(String),
 }
 
-/// Returns the sentences that belong to the program.
+/// Returns the known sentences, from the `sentences.toml` that is compiled into the program.
 pub(super) fn memory() -> &'static Memory {
     static MEMORY: LazyLock<Memory> = LazyLock::new(|| {
         Memory::new(toml::from_str(include_str!("sentences.toml")).unwrap_or_default())
@@ -193,12 +193,13 @@ impl Memory {
         self.fillers.contains(word)
     }
 
-    /// Returns the word that stands for a synonym, or the word itself.
+    /// Returns the usual word for a synonym. Any other word is returned unchanged.
     pub(super) fn usual_word<'a>(&'a self, word: &'a str) -> &'a str {
         self.synonyms.get(word).map_or(word, String::as_str)
     }
 
-    /// Returns the words that matter. Each thing is replaced by its kind.
+    /// Returns the words of a sentence without filler words. Each name or number is replaced by its
+    /// kind, such as `{topic}`.
     fn words(&self, items: &[Item]) -> Vec<String> {
         let word = |item: &Item| match item {
             Item::Word(word) => Some(word.clone()).filter(|word| !self.is_filler(word)),
@@ -207,7 +208,8 @@ impl Memory {
         items.iter().filter_map(word).collect()
     }
 
-    /// Returns what makes a sentence similar to others.
+    /// Returns the features by which sentences are compared: their words, pairs of adjacent words,
+    /// and runs of three letters.
     fn features(&self, items: &[Item]) -> BTreeSet<String> {
         let words = self.words(items);
         let words: Vec<&str> = words.iter().map(|word| self.usual_word(word)).collect();
@@ -242,7 +244,8 @@ impl Memory {
         kind * rarity
     }
 
-    /// Returns what exactly this sentence means, with the things that it names.
+    /// Looks up a sentence that matches a known one word for word. Returns its entry, and the name
+    /// or number for each placeholder.
     pub(super) fn exact<'a>(
         &'a self,
         items: &'a [Item],
@@ -289,7 +292,8 @@ impl Memory {
                 continue;
             };
 
-            // What the sentence names must play a part.
+            // Lower the similarity for each name or number in the typed sentence for which the
+            // known sentence has no placeholder.
             let similarity = unused(known, items).fold(similarity, |rest, kind| match kind {
                 Kind::Group | Kind::Incident | Kind::Change => rest / 3,
                 _ => rest * 2 / 3,
@@ -327,8 +331,8 @@ impl Memory {
         best_first(guesses)
     }
 
-    /// Returns whether a sentence may ask for the opposite of a command. Opposites share most of
-    /// their words.
+    /// Returns whether a sentence may ask for the opposite of `command`. The similarity cannot show
+    /// that, because opposite requests share most of their words.
     pub(super) fn is_opposite(&self, command: &str, items: &[Item]) -> bool {
         let opposites = self
             .opposites
@@ -389,8 +393,8 @@ pub(super) fn things(items: &[Item]) -> impl Iterator<Item = &Thing> {
     })
 }
 
-/// Returns the kinds of the things that a sentence names, and for which a known sentence has no
-/// place.
+/// Returns the kind of each name or number in `items` for which the known sentence has no
+/// placeholder.
 fn unused(known: &Known, items: &[Item]) -> impl Iterator<Item = Kind> {
     let mut places = known.kinds.clone();
     things(items).map(|thing| thing.kind).filter(move |found| {
@@ -399,13 +403,14 @@ fn unused(known: &Known, items: &[Item]) -> impl Iterator<Item = Kind> {
     })
 }
 
-/// A partition also names its topic.
+/// Returns whether a placeholder of the kind `wanted` can take a name of the kind `found`. A
+/// partition can fill a placeholder for a topic, because it also names its topic.
 fn accepts(wanted: Kind, found: Kind) -> bool {
     wanted == found || (wanted == Kind::Topic && found == Kind::Partition)
 }
 
-/// Finds a thing for each slot of a command. If there are several numbers, the last ones are the
-/// new values.
+/// Assigns the names and numbers of a sentence to the placeholders of a command. If the sentence
+/// has more numbers than the command, the last ones are taken, because they are the new values.
 fn assign<'a>(command: &'a str, items: &'a [Item]) -> Vec<(&'a str, &'a Thing)> {
     let slots = command
         .split('{')
@@ -424,7 +429,8 @@ fn assign<'a>(command: &'a str, items: &'a [Item]) -> Vec<(&'a str, &'a Thing)> 
     assigned
 }
 
-/// Puts things into the slots of a command. `None` if one is missing.
+/// Fills the placeholders of a command, such as `{topic}`, with names and numbers. Returns `None`
+/// if one has no value.
 pub(super) fn fill(command: &str, things: &[(&str, &Thing)]) -> Option<String> {
     let mut things = things.to_vec();
     let mut filled = String::new();

@@ -1,4 +1,5 @@
-//! What exists in the cluster, and which names are close to one that does not.
+//! The names of the cluster's topics, racks and groups, and the search for the name that a
+//! misspelled one stands for.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 pub struct Names {
     pub topics: BTreeSet<String>,
     pub racks: BTreeSet<Rack>,
-    /// Consumer groups. Those that are missing here need the word "group" before their name.
+    /// The known consumer groups. The chat recognises any other group only if the word "group"
+    /// stands before its name.
     pub groups: BTreeSet<String>,
 }
 

@@ -1,5 +1,6 @@
-//! Unknown sentences that name a setting, such as `segment.ms`. They lead to no other change than
-//! that of this setting to the value that was written.
+//! Handles sentences that name a setting, such as `segment.ms`, but match no known sentence. The
+//! only change that such a sentence can lead to is that of this setting, to exactly the value that
+//! was written.
 
 use super::memory::{Memory, things};
 use super::things::{Item, Kind, Thing};
@@ -52,7 +53,8 @@ fn new_value<'a>(items: &'a [Item], memory: &Memory) -> Option<&'a str> {
         .iter()
         .rposition(|item| matches!(item, Item::Word(word) if word == "to" || word == "="))?;
 
-    // Another word may belong to the value, as in "5 million".
+    // Give up if the value is followed by a word that is no filler. That word may be a part of the
+    // value, as in "5 million".
     if items
         .get(sign + 2)
         .is_some_and(|next| !matches!(next, Item::Word(word) if memory.is_filler(word)))

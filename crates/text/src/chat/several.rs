@@ -7,19 +7,22 @@ use super::{Context, clauses, setting};
 
 const CONJUNCTIONS: [&str; 4] = ["and", "then", "&", "but"];
 
-/// A part with one of these words tells how things are, unless it also has a word of a wish.
+/// A part of a sentence with one of these words describes the situation and is no request, unless
+/// it also has one of `WISHES`.
 const STATEMENTS: [&str; 7] = ["has", "have", "had", "is", "are", "was", "were"];
 const WISHES: [&str; 6] = ["should", "must", "to", "can", "could", "let"];
 
 /// With these words, a number of replicas means `min.insync.replicas`.
 const MIN_ISR_WORDS: [&str; 6] = ["min", "minimum", "isr", "sync", "insync", "in-sync"];
 
-/// A part is a request if it is this similar to a known one, in thousandths.
+/// A part of a sentence is taken as a request if it is at least this similar to a known sentence,
+/// in thousandths.
 const REQUEST_SIMILARITY: u32 = 500;
 
 /// One request of a sentence.
 pub(super) struct Wish {
-    /// What it changes. People often say the same in two ways.
+    /// What the request changes. Requests with the same target are merged, because people often say
+    /// the same thing in two ways.
     target: String,
     /// `None` if the request is not clear.
     pub(super) command: Option<String>,
@@ -30,13 +33,15 @@ pub(super) fn wishes(sentence: &str, memory: &Memory, context: Context<'_>) -> O
     let whole = read(&tokens(sentence), memory, context);
     let mut subject = subject_of(&whole).cloned();
 
-    // An unknown word may be the name of another topic than the last one.
+    // If the sentence names no topic or broker, assume the topic of the previous sentence. Do not
+    // assume it if there is an unknown word, which may be the name of another topic.
     let is_unknown = |item: &Item| matches!(item, Item::Word(word) if !memory.knows(word));
     if subject.is_none() && !whole.iter().any(is_unknown) {
         subject = context.focus.topic.clone().map(Thing::topic);
     }
 
-    // In "replicas and partitions to 4 and 12", the 4 would fall into the part about partitions.
+    // Do not split a sentence that names both units before its numbers. In "replicas and partitions
+    // to 4 and 12", the 4 would fall into the part about partitions.
     let before_numbers = whole
         .iter()
         .take_while(|item| item.text_of(Kind::Number).is_none());
@@ -73,8 +78,8 @@ fn asks_for_both_units(whole: &[Item], memory: &Memory) -> bool {
     names_both && has_any(whole, &["and"]) && !is_statement(whole)
 }
 
-/// Reads a part. If it names nothing, looks for a topic whose name is an ordinary word or has a
-/// typing mistake.
+/// Parses one part of a sentence. If it seems to name no topic or broker, looks for a topic whose
+/// name is an ordinary word or has a typing mistake.
 fn read(tokens: &[String], memory: &Memory, context: Context<'_>) -> Vec<Item> {
     let plain = items(tokens, Reading::Plain, memory, context);
     if subject_of(&plain).is_some() {
@@ -147,7 +152,8 @@ fn parts(sentence: &str, memory: &Memory, context: Context<'_>) -> Vec<Vec<Item>
             let mut part = read(words, memory, context);
             let Some(first) = part.first() else { continue };
 
-            // "Add 6 partitions and 1 replica" does not ask for a single replica.
+            // Carry "add" over to the next part. "Add 6 partitions and 1 replica" asks for one more
+            // replica, and not for a total of one.
             if adds && first.text_of(Kind::Number).is_some() {
                 part.insert(0, Item::Word("add".to_owned()));
             }
@@ -256,7 +262,8 @@ fn other_wish(part: &[Item], subject: Option<&Thing>, memory: &Memory) -> Option
 
     let words: Vec<&str> = command.split([' ', '=']).collect();
     let (target, command) = match words.as_slice() {
-        // The part lacks the number or its unit, so the command has made one of them up.
+        // This part of the sentence lacks the number or its unit, so the guessed command has made
+        // one of them up. Do not offer that command.
         [_, counted @ ("replicas" | "partitions"), topic, ..] => {
             if !has_subject && part.iter().all(|item| unit(item, memory).is_none()) {
                 return None;

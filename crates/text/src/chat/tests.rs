@@ -311,7 +311,7 @@ fn it_means_what_the_last_sentence_was_about() {
     assert_eq!(command(&["drain it"]), "");
 }
 
-/// A change begins only after its own sentence.
+/// A sentence that only resembles a known request must never start a change.
 #[test]
 fn similar_sentences_start_no_change() {
     for sentence in include_str!("tests/no_changes.txt").lines() {
@@ -523,7 +523,8 @@ fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
             String::new()
         };
 
-        // The chat only names commands that it does not run. It cannot know their reason.
+        // Some commands appear only in the text of the answer. The chat does not run them, and
+        // cannot know their `--reason`.
         let text = text.replace("--broker b", "--broker ");
         let is_named = |command: &str| {
             text.contains(&format!(
@@ -568,8 +569,8 @@ fn new_sentences_lead_to_the_right_command_or_choice() {
     );
 }
 
-/// A question counts only if it is answered at once, and a change if it, or its preview, is the
-/// first choice.
+/// A question passes only if it is answered at once. A request for a change passes if the change,
+/// or its preview, is the first choice.
 #[test]
 fn new_sentences_are_right_at_once() {
     let at_once = |sentence: &str| match meaning(&[sentence]) {

@@ -34,7 +34,8 @@ impl Item {
     }
 }
 
-/// What a sentence names, as a command contains it.
+/// A name, number or time in a sentence. `text` has the form that a command needs, such as `b3` for
+/// "broker 3".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Thing {
     pub(super) kind: Kind,
@@ -79,12 +80,14 @@ pub(super) enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reading {
     Plain,
-    /// This word is the name of a topic, although people also use it otherwise, such as `status` or
-    /// `6`.
+    /// The word at this index is the name of a topic, although it also has an ordinary meaning,
+    /// such as `status` or `6`.
     Topic(usize),
-    /// The same for a consumer group.
+    /// The word at this index is the name of a consumer group, although it also has an ordinary
+    /// meaning.
     Group(usize),
-    /// "It" is what the last sentence was about.
+    /// Words such as "it" stand for the topic, broker or change (as `Kind` says) that the previous
+    /// sentence was about.
     It(Kind),
     /// Unknown words are names of topics with typing mistakes.
     Corrected,
@@ -105,7 +108,7 @@ const DAY_S: u64 = 86_400;
 
 /// Returns the words of a sentence without the punctuation around them.
 pub(super) fn tokens(sentence: &str) -> Vec<String> {
-    // "+6" is no total.
+    // Make "+" a word of its own, so that "+6" is read as a difference and not as a total.
     let plain = sentence
         .replace(['\u{2019}', '\u{2018}'], "'")
         .replace('=', " = ")
@@ -122,7 +125,8 @@ pub(super) fn tokens(sentence: &str) -> Vec<String> {
         .collect()
 }
 
-/// Reads a sentence of the memory, in which `{topic}` stands for a topic.
+/// Parses a known sentence from `sentences.toml`, in which a placeholder such as `{topic}` stands
+/// for a name.
 pub(super) fn template_items(sentence: &str) -> Vec<(String, Item)> {
     let item = |word: String| match word
         .strip_prefix('{')
@@ -144,7 +148,8 @@ pub(super) fn template_items(sentence: &str) -> Vec<(String, Item)> {
         None => (String::new(), Item::Word(word.to_lowercase())),
     };
 
-    // "Topic orders" is one name.
+    // Drop the word "topic" before `{topic}`, because typed words such as "topic orders" are parsed
+    // as a single name.
     let sentence = sentence.replace("topic {topic}", "{topic}");
     tokens(&sentence).into_iter().map(item).collect()
 }
@@ -196,7 +201,8 @@ impl Reader<'_> {
         matches!(self.items.last(), Some(Item::Word(word)) if words.contains(&word.as_str()))
     }
 
-    /// Returns what begins at a token, and how many tokens it has.
+    /// Recognises the name, number or time that begins at the token with the index `at`. Returns
+    /// how many tokens it spans, its kind, and its text for a command.
     fn thing(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
         let small = token.to_lowercase();
         let next = self.word(at + 1);
@@ -211,7 +217,7 @@ impl Reader<'_> {
             .or_else(|| self.topic(at, token))
             .or_else(|| self.setting(token, &small, &next))
             .or_else(|| time(&small, &next, self.context.now.date()))
-            // "3M" could be minutes or months.
+            // Do not read "3M" as a quantity: it could mean minutes or months.
             .or_else(|| {
                 self.quantity(&small, &next)
                     .filter(|_| !token.ends_with('M'))
@@ -261,7 +267,8 @@ impl Reader<'_> {
             return Some((1, Kind::Broker, format!("b{small}")));
         }
 
-        // "a" is a word, too.
+        // After a word such as "rack", an ordinary word is not taken as the rack's name. A single
+        // letter is, because "a" is both a word and a common name of a rack.
         if RACK_WORDS.contains(&small)
             && (next.len() == 1 || !next.is_empty() && !self.memory.knows(next))
             || after(Kind::Rack)
@@ -278,7 +285,7 @@ impl Reader<'_> {
             return Some((2, Kind::Incident, format!("inc-{next}")));
         }
 
-        // "Change" is mostly a verb.
+        // "Change 31" is an ID only in the middle of a sentence. At the start, "change" is a verb.
         if is_number(next) && (small == "chg" || small == "change" && !self.items.is_empty()) {
             return Some((2, Kind::Change, format!("chg-{next}")));
         }
@@ -308,7 +315,7 @@ impl Reader<'_> {
 
         let is_group = length == 2
             || names.groups.contains(name) && (is_name(name) || self.reading == Reading::Group(at));
-        // The command must not take the name for an option.
+        // Ignore a name that begins with `-`, because the command would take it for an option.
         (is_group && !name.starts_with('-')).then(|| (length, Kind::Group, name.to_owned()))
     }
 
@@ -376,7 +383,8 @@ impl Reader<'_> {
         let mut names = of_topics
             .chain(of_brokers)
             .chain(TANIST_SETTINGS.iter().map(|setting| setting.name));
-        // Kafka has more settings than Tanist can change. The node explains that.
+        // Also accept a word that only looks like a setting. Kafka has more settings than Tanist
+        // can change, and the node then explains that to the operator.
         let looks_like_one = small
             .rsplit_once('.')
             .is_some_and(|(_, end)| next == "=" || matches!(end, "ms" | "bytes" | "enable"));
@@ -600,7 +608,8 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
                 }),
                 _,
             ) if day.is_some() => {
-                // The day has become the whole time.
+                // Drop the time of day and the "at" before it. The item for the day includes this
+                // time.
                 if combined.last() == Some(&Item::Word("at".to_owned())) {
                     combined.pop();
                 }

@@ -1,5 +1,6 @@
-//! The texts of alerts. The reader was perhaps just woken: the title says what happened and to
-//! which brokers or partitions. The details say what Tanist does and what the reader should do.
+//! The texts of alerts. They are written for a reader who may just have been woken up. The title
+//! says what happened, and to which brokers or partitions. The details say what Tanist does and
+//! what the reader should do.
 
 mod affected;
 mod brokers;

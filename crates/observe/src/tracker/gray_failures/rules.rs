@@ -1,5 +1,5 @@
-//! The evidence for a stalled disk.
-//! `docs/reference/failover-rules.md` says the same for operators.
+//! The rules by which a node decides that a broker's disk has stalled.
+//! `docs/reference/failover-rules.md` describes them for operators.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, ProbeError, ProbeKind};
 
-/// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s, which is more than one
-/// round.
+/// A lag in the metadata log is suspicious after this time, which is two rounds of probes. One
+/// round is too short: healthy brokers on a busy machine lag for up to 0.3 s.
 const LAG_SUSPICIOUS_AFTER: Duration = ROUND_INTERVAL.saturating_mul(2);
 
-/// How long a broker must lag before its disk counts as stalled: until two samples can show that
-/// its logs stand still.
+/// How long a broker must lag in the metadata log before its disk is regarded as stalled. In this
+/// time, two samples of its log end offsets can show that its logs have stopped growing.
 pub(super) const STALLED_AFTER: Duration = REPLICATED_WITHIN.saturating_mul(2);
 
 /// A log counts as busy at some time if it has grown within this time before. That covers two
@@ -26,9 +26,11 @@ const BUSY_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(3);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LagEpisode {
     pub(super) began_at: Timestamp,
-    /// The same, or the end of the broker's last pause. Only the time since then is evidence.
+    /// `began_at`, or the end of the broker's last pause if that is later. Only the lag since this
+    /// time is evidence of a stalled disk.
     pub(super) since: Timestamp,
-    /// When it first passed a request on to the active controller although its lag was suspicious.
+    /// When the broker first forwarded a request to the active controller although its lag was
+    /// suspicious. That shows that it can reach the controller.
     pub(super) forwards_since: Option<Timestamp>,
 }
 
@@ -44,8 +46,8 @@ impl LagEpisode {
     }
 }
 
-/// Returns whether clients wrote to a replica so often before this time that a second without a
-/// record is no chance.
+/// Returns whether a replica received several records a second shortly before the time `before`. If
+/// such a log gets no record for a second, that is hardly by chance.
 pub(super) fn was_busy(replica: &ReplicaLogEndOffset, before: Timestamp) -> bool {
     replica
         .growth
@@ -53,7 +55,7 @@ pub(super) fn was_busy(replica: &ReplicaLogEndOffset, before: Timestamp) -> bool
         .is_some_and(|after| after >= before.minus(BUSY_WITHIN))
 }
 
-/// Judges a broker that lags in the metadata log.
+/// Returns the evidence of a stalled disk, if any, for a broker that lags in the metadata log.
 ///
 /// It lags if it cannot store that log, or if it cannot reach the controllers. In the second case,
 /// it still serves clients, and Kafka fences it by itself, so a failover would only interrupt them.
@@ -66,7 +68,8 @@ pub(super) fn stalled_disk(
     now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
-    // If its link to the controllers has just been repaired, it needs a moment to catch up.
+    // Wait a moment after the first forwarded request. The broker's link to the controllers may
+    // have just been repaired, and it then needs time to catch up.
     let reaches_controller = lag
         .forwards_since
         .is_some_and(|since| now.since(since) >= LAG_SUSPICIOUS_AFTER);
@@ -74,7 +77,8 @@ pub(super) fn stalled_disk(
         return None;
     }
 
-    // The page cache can take records for a while after the lag has begun.
+    // A log that still grows rules out a stalled disk. Only recent growth does, because the page
+    // cache can accept records for a while after the disk has stalled.
     let grows = readings
         .replicas_of(broker)
         .any(|replica| replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER);

@@ -18,22 +18,25 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
 
-/// After this time, two regular readings show the same as samples, even if both are late.
+/// A suspicious partition is sampled for at most this long. After that, two regular readings show
+/// as much as the samples, even if both are late.
 pub(super) const SAMPLED_FOR: Duration = LOG_END_OFFSET_INTERVAL
     .saturating_add(REPLICATED_WITHIN)
     .saturating_mul(2);
 
-/// How many partitions of one broker a sample has for each reason.
+/// The most partitions of one broker that a sample reads because their writes wait. The same limit
+/// applies to those that it reads because the broker lags in the metadata log.
 const PARTITIONS_MAX: usize = 50;
 
-/// From how many different leaders a follower's sample has a busy partition.
+/// To see whether a follower fetches at all, a sample reads one busy partition from each of up to
+/// this many of its leaders.
 const SOURCES_MAX: usize = 3;
 
-/// Returns what to read because leaders had records after their high watermarks.
+/// Returns the partitions to sample because their leader had records above the high watermark.
 ///
-/// On a busy cluster, most regular readings show some. So at first only the leader is asked, once.
-/// If a high watermark has not moved, all its replicas are asked, and also for other partitions
-/// that show whether they fetch at all.
+/// On a busy cluster, most regular readings show such records. So at first only the leader is asked
+/// again, once. If the high watermark has not moved by then, all in-sync replicas are asked. They
+/// are also asked about other partitions, which show whether they fetch at all.
 ///
 /// Partitions with a new leader are left alone until their time in `settled_at`.
 pub(super) fn of_high_watermarks(
@@ -59,7 +62,8 @@ pub(super) fn of_high_watermarks(
         });
     }
 
-    // Where most records wait, a failover would delete most.
+    // Among partitions that have waited equally long, prefer those with the most unreplicated
+    // records, because a failover would delete the most there.
     open.sort_by_key(|unfetched| {
         (
             unfetched.leader,
@@ -98,8 +102,9 @@ pub(super) fn of_high_watermarks(
     sample
 }
 
-/// Adds the partitions in which a follower may lag beyond the limit for elections. A high watermark
-/// does not show which one it is, and regular readings of two brokers are seconds apart.
+/// Adds the partitions in which a follower may lack more records than an election may delete. A
+/// sample reads all their in-sync replicas together. That is needed to find the follower: the high
+/// watermark does not name it, and the regular readings of two brokers are seconds apart.
 pub(super) fn add_unmeasured_lags(
     sample: &mut Sample,
     settled_at: &BTreeMap<PartitionId, Timestamp>,
@@ -121,8 +126,8 @@ pub(super) fn add_unmeasured_lags(
     }
 }
 
-/// Returns whether the high watermark can move. With too few replicas in sync, it stands still
-/// although all of them fetch (KIP-966). An unknown minimum counts as met.
+/// Returns whether the partition's high watermark can move. Below `min.insync.replicas`, it stands
+/// still although all replicas fetch (KIP-966). An unknown minimum is assumed to be met.
 fn may_move(unfetched: &UnfetchedRecords, metadata: &ClusterMetadata) -> bool {
     let Some(partition) = metadata.partitions.get(&unfetched.id) else {
         return false;
@@ -133,7 +138,8 @@ fn may_move(unfetched: &UnfetchedRecords, metadata: &ClusterMetadata) -> bool {
         && min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr)
 }
 
-/// Returns whether the partition has settled, and has since waited for less than [`SAMPLED_FOR`].
+/// Returns whether a partition is still worth sampling: it has settled after its last election, and
+/// its records have since been above the high watermark for less than [`SAMPLED_FOR`].
 fn is_recent(
     unfetched: &UnfetchedRecords,
     settled_at: &BTreeMap<PartitionId, Timestamp>,

@@ -1,5 +1,5 @@
-//! The gaps of an open store. One write adds a gap, and its records are deleted afterwards, so a
-//! crash leaves either no gap or a whole one.
+//! The gaps of an open store: ranges of audit records that it no longer keeps. A single write adds
+//! a gap, and its records are deleted afterwards, so a crash leaves either no gap or a whole one.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,8 @@ use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::RecordIndex;
 
-/// Other requests wait while records are deleted.
+/// One sweep deletes at most this many records from gaps, because other requests wait while it
+/// runs.
 const SWEPT_RECORDS_MAX: usize = 500;
 
 impl History {

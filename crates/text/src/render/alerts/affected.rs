@@ -1,4 +1,4 @@
-//! The partitions that a problem affects, as the alerts of all families name them.
+//! Describes the partitions that a problem affects. All kinds of alerts share this wording.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::{Text, text};
 /// A title names at most this many partitions, and counts the rest.
 pub(super) const NAMED_PARTITIONS_MAX: usize = 3;
 
-/// The partitions that suffer, by what they lack.
+/// The partitions that a problem affects, grouped by how it affects them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AffectedPartitions {
     pub offline: PartitionSet,
@@ -22,16 +22,18 @@ pub struct AffectedPartitions {
     /// The brokers that respond, although Kafka has fenced them.
     pub fenced_but_running: BTreeSet<BrokerId>,
     pub under_min_isr: PartitionSet,
-    /// The stopped brokers of other alerts, without which these partitions refuse writes.
+    /// Stopped brokers that have their own alerts. The affected partitions also need them back
+    /// before they accept writes again.
     pub also_needed: BTreeSet<BrokerId>,
-    /// The failed brokers that may still have records which an unclean election has lost.
+    /// The failed brokers whose disks may still hold records that were lost in an unclean election.
     pub with_lost_records: BTreeSet<BrokerId>,
     pub at_min_isr: PartitionSet,
-    /// Kafka moves them, but cannot end that while a broker is down.
+    /// The partitions whose reassignment cannot complete while a broker is down.
     pub reassigning: PartitionSet,
     /// How many partitions have an unreachable leader.
     pub leader_unreachable: usize,
-    /// The throttle that keeps their replicas from fetching, or their failover from running.
+    /// The replication throttle that keeps replicas of the affected partitions from fetching, or
+    /// keeps their failover from running.
     pub throttle: Option<TightThrottle>,
 }
 
@@ -137,7 +139,8 @@ pub(super) fn with_throttle(title: String, partitions: &AffectedPartitions) -> S
     }
 }
 
-/// Returns `false` also if the traffic is not measured yet.
+/// Returns whether a replication throttle is known to be below the traffic. Returns `false` while
+/// the traffic is not measured yet.
 pub(super) fn is_throttle_too_low(partitions: &AffectedPartitions) -> bool {
     let throttle = partitions.throttle.as_ref();
     throttle.is_some_and(|throttle| !throttle.brokers.is_empty())

@@ -40,8 +40,9 @@ pub fn keeps_failing(broker: BrokerId) -> AlertText {
     )
 }
 
-/// Describes brokers that work, but slowly: those that need these times for a response, and
-/// followers that replicate late. Faster brokers could lead for `to_demote`.
+/// Describes brokers that work, but slowly. `response_times` has those that respond slowly, and
+/// `late_followers` those that replicate late. For `to_demote`, the alert offers a command that
+/// moves their leadership to faster brokers.
 pub fn slow_brokers(
     response_times: &BTreeMap<BrokerId, Duration>,
     to_demote: BTreeSet<BrokerId>,
@@ -101,7 +102,8 @@ pub(super) fn in_sync_title(brokers: &[BrokerId]) -> String {
     format!("{} {is} back and in sync", join_and(brokers))
 }
 
-/// Describes controllers that are down. `has_spare` says whether another one may fail.
+/// Describes controllers that are down. `has_spare` says whether the controllers would keep their
+/// majority if one more failed.
 pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
     let names = join_and(down);
     let title = match down {
@@ -121,7 +123,8 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
     )
 }
 
-/// Describes brokers that refuse credentials which others accept, and get no more writes.
+/// Describes brokers that reject Tanist's credentials although other brokers accept them, and that
+/// no longer receive writes.
 pub fn authentication_refused(brokers: &BTreeMap<BrokerId, AuthenticationFailure>) -> AlertText {
     let names = join_and(brokers.keys());
     let reasons: BTreeSet<&str> = brokers.values().map(|failure| failure.name()).collect();
@@ -145,8 +148,8 @@ pub fn authentication_refused(brokers: &BTreeMap<BrokerId, AuthenticationFailure
 }
 
 /// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether
-/// no other broker works. `authentication_failures` are the texts about this from
-/// [`super::authentication_failed`].
+/// they are several, and all other brokers are unreachable. `authentication_failures` are the texts
+/// from [`super::authentication_failed`] for the connections that fail at authentication.
 pub fn new_connections_fail(
     brokers: &BTreeMap<BrokerId, ProbeError>,
     concerns_all: bool,
