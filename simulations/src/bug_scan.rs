@@ -51,7 +51,8 @@ pub struct BugScan {
     pub seeds: u64,
     /// How long faults occur in a random world.
     pub span: Duration,
-    /// Results of an earlier scan. A scenario that still shows a bug is kept.
+    /// The results of an earlier scan. If the scenario that it found for a bug still shows the bug,
+    /// the new scan keeps that scenario.
     pub previous: Vec<DetectedBug>,
 }
 

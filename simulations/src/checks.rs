@@ -253,10 +253,11 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// How long a past fault can still have effects. A stopped broker may stay in the ISR until its
-/// session of 9 s expires and counts as healthy only after 10 s of responses. Metadata records,
-/// reports and a commit take a little longer. Until then there is no deadline for the next fault,
-/// and a finding may be about the last one.
+/// How long a fault can still have effects after it has ended. During this time, the checks set no
+/// deadline for detecting the next fault, and accept a finding about the old one.
+///
+/// A stopped broker may stay in the ISR until its session of 9 s expires, and counts as healthy
+/// only after 10 s of responses. Metadata records, reports and a commit take a little longer.
 pub(crate) const AFTEREFFECTS_MAX: Duration = Duration::from_secs(25);
 
 #[derive(Clone, Copy)]
@@ -361,7 +362,8 @@ impl FaultHistory {
         })
     }
 
-    /// Returns whether all recent faults of the broker are over and were too short to count.
+    /// Returns whether all faults of the broker within `span` are over and lasted at most
+    /// `BLIP_MAX`. Kafka as a whole must have had no fault in that time either.
     pub(crate) fn had_only_blip(&self, broker: BrokerId, now: Timestamp, span: Duration) -> bool {
         let short = self.recent(broker, now, span).all(|fault| {
             fault
@@ -407,7 +409,8 @@ struct SendPermit {
     failed: Option<u16>,
     /// A step without a response that has not been read back yet.
     without_response: Option<u16>,
-    /// Whether an audit record has confirmed the plan since its last step.
+    /// Whether an audit record has extended the plan's intent since the last step was sent. Some
+    /// steps may be sent only after such a record.
     confirmed: bool,
 }
 
@@ -467,9 +470,11 @@ pub(crate) struct Checks {
     /// rules.
     changes_under_rules: BTreeSet<IncidentId>,
     open_intents: BTreeMap<PlanDigest, Timestamp>,
-    /// The longest delay of the brokers' metadata since no intent was open.
+    /// The longest time by which the brokers' metadata has lagged while intents were open. A plan
+    /// may stay open longer because of it. It is reset when no intent is open.
     metadata_delay_of_open_intents: Duration,
-    /// Since when a failover waits for the response to a step of a plan that can wait.
+    /// Since when a failover has been blocked by a less urgent plan, such as a change or a
+    /// failback, whose step has got no response from Kafka.
     failover_waits_since: Option<Timestamp>,
     approvals: BTreeMap<PlanDigest, BTreeSet<Person>>,
     rejections: rejections::Rejections,
@@ -501,7 +506,7 @@ pub(crate) struct Checks {
 pub(crate) struct ExpectedFinding {
     started_at: Timestamp,
     deadlines: &'static [FindingDeadline],
-    /// How much the broker's own pauses had extended its timeout.
+    /// How much longer than usual the nodes wait for this broker, because it has paused before.
     learned_timeout: Duration,
     /// The worst local health score in the trio since the fault began.
     local_health: u8,
@@ -558,7 +563,8 @@ impl Checks {
         self.operations.retain(|(owner, _), _| *owner != node);
         self.schedule.on_process_exit(node);
         self.fast_failovers.on_process_exit(node);
-        // The next process counts its operations from 1 again.
+        // Forget the writes of this process. The node's next process numbers its operations from 1
+        // again, so their IDs would collide.
         self.sent_writes.retain(|write| write.node != node);
     }
 
@@ -576,7 +582,8 @@ impl Checks {
     }
 }
 
-/// A shorter fault does not count as a failure. It may break one connection.
+/// A fault that lasts at most this long does not count as a broker's failure, although it may break
+/// one connection.
 const BLIP_MAX: Duration = Duration::from_millis(8);
 
 impl Scene<'_> {
@@ -597,8 +604,9 @@ impl Scene<'_> {
         })
     }
 
-    /// Like [`Scene::fail`], for checks at the end of a simulation. What has not ended long after
-    /// the last fault is not just late, so it never counts as a rate.
+    /// Like [`Scene::fail`], for checks at the end of a simulation. The violation always fails the
+    /// run, even for one of the `RATED_CHECKS`, which may be late now and then. Something that has
+    /// not ended long after the last fault is stuck, not just late.
     pub(crate) fn violation(self, number: &'static str, description: String) -> Option<Violation> {
         if self.enforcement.is_muted(number) {
             return None;

@@ -12,7 +12,7 @@ use super::{Checks, Scene, Violation};
 const OFFLINE_MAX: Duration = Duration::from_secs(30);
 const UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(60);
 
-/// An alert that begins again so soon should not have ended.
+/// If an alert begins again within this time after its end, it should not have ended.
 const REPEATED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A node that is cut off sends alerts by itself, with what it knew last, because a repeated alert
@@ -40,7 +40,8 @@ pub(super) struct AlertChecks {
     offline_since: BTreeMap<PartitionId, Timestamp>,
     under_min_isr_since: BTreeMap<PartitionId, Timestamp>,
     healthy_since: Option<Timestamp>,
-    /// The last repeated alert while several nodes could send.
+    /// The last repetition of an alert that is no violation, because several nodes could send
+    /// alerts at that time, or because the broker had just failed again.
     excused_repetition: Option<(String, Duration)>,
 }
 
@@ -70,8 +71,9 @@ impl Checks {
         )
     }
 
-    /// Returns whether the repeated alert is a paging alert about a broker that has just failed
-    /// anew, which can need an approval at once.
+    /// Returns whether the alert that was sent again is a paging alert about a broker that has just
+    /// had a new fault. That repetition is allowed, because the new failure can need an approval at
+    /// once.
     fn repeats_for_new_fault(&self, scene: Scene<'_>) -> bool {
         let Some((key, _)) = &scene.inbox.repeated else {
             return false;
@@ -130,7 +132,8 @@ impl Checks {
         }
 
         self.count_check("L7");
-        // A node must have run for as long to know about it.
+        // Start the deadline no earlier than the last change in the trio, such as a restart. A node
+        // must watch the outage for the whole time before it pages.
         let trio_since = scene.fault_history.trio_changed_at;
         let is_late =
             |since: &Timestamp, most: Duration| now.since((*since).max(trio_since)) > most;

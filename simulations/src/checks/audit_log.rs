@@ -145,7 +145,8 @@ impl Checks {
                     .retain(|_, (incident, _)| Some(*incident) != record.incident)
             }
             Body::Decided(decision) => {
-                // The temporary list of another tool's running move is no order to restore.
+                // Forget a replica order that a failback should restore, if it is only the
+                // temporary replica list of another tool's running reassignment.
                 let snapshot = &decision.snapshot;
                 self.pending_undos.retain(|id, (_, order)| {
                     let partition = snapshot.metadata.partitions.get(id);
@@ -185,8 +186,8 @@ impl Checks {
                         for id in order.partitions.iter() {
                             let fresh = || (incident_id, order.replicas.clone());
                             let known = self.pending_undos.entry(id).or_insert_with(fresh);
-                            // Somebody has moved the partition to other brokers since its last
-                            // failover.
+                            // If somebody has moved the partition to other brokers since its last
+                            // failover, the remembered order is obsolete. Replace it.
                             if !has_same_brokers(&known.1, &order.replicas) {
                                 *known = fresh();
                             }
@@ -243,7 +244,8 @@ impl Checks {
             )
         });
 
-        // Kafka's metadata does not show what `isolate.command` has done.
+        // An isolation needs no verification, because Kafka's metadata does not show what
+        // `isolate.command` has done.
         if own
             && outcome.status == OutcomeStatus::Done
             && !verified
@@ -266,7 +268,8 @@ impl Checks {
 
         let gives_back = match &plan.origin {
             Origin::Failback { .. } | Origin::Undo { .. } => true,
-            // The original order is still to be restored.
+            // This plan only cancels a removal of replicas. A failback must still restore the
+            // original replica order.
             Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
@@ -309,7 +312,8 @@ impl Checks {
         Ok(())
     }
 
-    /// Describes an incident for which `status` is wrong about a plan that runs or waits.
+    /// Looks for an incident whose state in `tanist status` disagrees with the plans that really
+    /// run or wait for an approval. Returns a description of the first one.
     fn false_plan_state(&self, state: &State) -> Option<String> {
         let running: BTreeSet<_> = self
             .open_intents
@@ -334,7 +338,8 @@ impl Checks {
                 Some(IncidentState::PendingApproval(plan)) => {
                     state.pending_approvals.contains_key(plan)
                 }
-                // Writes can be blocked while an isolation waits for its approval.
+                // This state is correct even if a plan waits: the broker can still block writes
+                // while its isolation waits for an approval.
                 Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_)))) => true,
                 Some(IncidentState::NoAction(Inaction::Held(objections))) => {
                     !waits && !objections.iter().any(names_ended_plan)
@@ -390,8 +395,10 @@ fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, Expe
     for result in &outcome.steps {
         let step = plan.steps.iter().find(|step| step.number == result.step);
         if let (StepStatus::Done { applied, .. }, Some(step)) = (&result.status, step) {
-            // The last steps of a failover only undo the order that its removals needed. If a
-            // partition was left out of those, it has that order already, and nothing is sent.
+            // Skip the last steps of a failover. They only undo the temporary replica order that
+            // was needed to take the broker out of the ISRs. A partition that the earlier steps
+            // left out has the final order already, so it is reported as done although nothing was
+            // sent.
             let is_failover = matches!(plan.origin, Origin::Finding { .. });
             if is_failover && step.when == StepCondition::AfterPreviousStep {
                 continue;

@@ -34,15 +34,15 @@ pub(super) struct RequestedChange {
     pub(super) approvals: BTreeSet<Person>,
     partition_total: Option<(TopicId, usize)>,
     warnings: Vec<ChangeWarning>,
-    /// The partitions that get fewer replicas. Their replicas from before a failover must not
-    /// return.
+    /// The partitions from which this change removes replicas. A later failback must not restore
+    /// the longer replica list that they had before a failover.
     pub(super) reduced: BTreeSet<PartitionId>,
-    /// The partitions that get other brokers. The same holds for them once the change is done,
-    /// unless these are the brokers from before the failover.
+    /// The partitions that this change moves to other brokers. Once it is done, a failback must not
+    /// restore their replica list from before a failover, unless that list has the same brokers.
     moved: Vec<ReplicaChange>,
     pub(super) recoveries: Vec<PartitionRecovery>,
     pub(super) ended_at: Option<Timestamp>,
-    /// Whether it has ended after its last step without reaching its goal.
+    /// Whether the change has run its last step without reaching its goal.
     is_unfinished: bool,
 }
 
@@ -73,8 +73,9 @@ impl Checks {
                 _,
             ) => {
                 let request = plan.request.clone();
-                // A new plan needs an approval. That of the old one counts only if both add
-                // partitions up to the same total, without a new warning.
+                // A change that replaces an older one needs a new approval. It inherits the old
+                // approvals only if both add partitions up to the same total, and the new plan has
+                // no new warning.
                 let partition_total = plan.partition_total();
                 let approvals = replaces
                     .and_then(|old| self.changes.get(&old))
@@ -87,7 +88,9 @@ impl Checks {
                     })
                     .map(|old| old.approvals.clone())
                     .unwrap_or_default();
-                // Leaders that are left after the last step move like those of a new request.
+                // Exception: the old change ran all its steps but left some leaders unmoved, and
+                // the new plan only moves leaders. It then needs no more approvals than a new
+                // request would.
                 let moves_leaders_left = plan.only_moves_leaders_from(0)
                     && replaces
                         .and_then(|old| self.changes.get(&old))
@@ -142,8 +145,9 @@ impl Checks {
         }
     }
 
-    /// Checks that only a demotion passes a change that has begun, and only one that moves nothing.
-    /// The older change must not elect the demoted broker afterwards.
+    /// Checks the order of changes. Only a demotion may overtake a change that has begun, and only
+    /// if that change has no reassignments left. The overtaken change must not elect the demoted
+    /// broker afterwards.
     pub(super) fn check_passing(
         &self,
         scene: Scene<'_>,
@@ -180,7 +184,8 @@ impl Checks {
                 scene.fail("S14", Some(node), what)?;
             }
 
-            // A passed change may take its turn again before the demotion has ended.
+            // A running demotion never counts as overtaken: the change that it overtook may
+            // continue before the demotion has ended.
             let is_passed = other.status == ChangeStatus::Running
                 && other.has_begun()
                 && moves_partitions(&other)
@@ -283,8 +288,9 @@ impl Checks {
         )
     }
 
-    /// Returns whether these are the initial replicas of the partition, or those that a requested
-    /// change has given to it. If Kafka stops the reassignment, it changes their order.
+    /// Returns whether `replicas` are the partition's initial replicas, or those that a requested
+    /// change has assigned to it. After a cancelled reassignment their order may differ, because
+    /// Kafka changes it.
     pub(crate) fn has_wanted_replicas(
         &self,
         id: PartitionId,
@@ -346,7 +352,7 @@ impl Checks {
         }
 
         let truth = scene.kafka.truth();
-        // Changes restore the throttles that somebody else has set.
+        // A throttle that somebody else had set is no leftover: a change restores it when it ends.
         let foreign = || {
             state
                 .changes
@@ -366,8 +372,9 @@ impl Checks {
     }
 }
 
-/// Returns whether only a new replica works, and the node knows that the brokers of all old ones
-/// have failed.
+/// Returns whether a partition depends on a replica that a reassignment is still adding. That is so
+/// if the new replica is in sync and works, and `node` knows that the brokers of all old in-sync
+/// replicas have failed.
 fn loses_last_replica(scene: Scene<'_>, node: NodeId, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
     let Some(partition) = truth.partition(id) else {

@@ -11,8 +11,9 @@ use tanist_model::failover::snapshot::Snapshot;
 use super::kafka_requests::{SentRequest, new_leaders};
 use super::{Checks, Scene, Violation};
 
-/// The noise that docs/reference/scores.md promises: this share of a second's traffic, or this many
-/// records.
+/// A chosen leader may lack a few records that another follower has, as docs/reference/scores.md
+/// says. The limit is one second's traffic divided by `NOISE_DIVISOR`, but at least
+/// `NOISE_RECORDS_MIN` records.
 const NOISE_DIVISOR: u64 = 10;
 const NOISE_RECORDS_MIN: u64 = 100;
 
@@ -21,8 +22,9 @@ const NOISE_RECORDS_MIN: u64 = 100;
 pub(super) type WrongChoices = BTreeMap<(PlanDigest, PartitionId), String>;
 
 impl Checks {
-    /// Compares the true logs of the followers at the moment when a plan is committed. A wrong choice
-    /// counts only once it is sent, because the guard reads the logs again before a step.
+    /// Notes the partitions for which a committed plan has chosen a follower that lacks too many of
+    /// another follower's records. That is a violation only once the election is sent, because the
+    /// guard reads the logs again before each step and can still stop it.
     pub(super) fn note_chosen_logs(
         &mut self,
         scene: Scene<'_>,
@@ -43,7 +45,8 @@ impl Checks {
 
             self.count_check("S19");
             for id in choice.partitions.iter() {
-                // After another election, the logs have records of another leader.
+                // Skip a partition that has had an election since the plan was made. Its logs can
+                // then contain records of a leader that the plan did not know.
                 let planned = snapshot.metadata.partitions.get(&id);
                 if planned.map(|partition| partition.leader_epoch) != truth.leader_epoch(id) {
                     continue;
@@ -81,8 +84,9 @@ impl Checks {
     }
 }
 
-/// Returns the eligible followers, except those that a suspicion or a failing rack has put behind
-/// the chosen one.
+/// Returns the eligible followers whose logs are compared with that of the chosen one. Leaves out
+/// those that rank below it whatever their lag, because they are suspected or their rack is
+/// failing.
 fn rivals(choice: &LeaderChoice) -> Vec<&Candidate> {
     let winner = choice
         .chosen

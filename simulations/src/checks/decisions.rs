@@ -29,8 +29,8 @@ const IGNORE_FENCED_AFTER: Duration = Duration::from_secs(30);
 /// A decision that took longer to commit may be about a fault that is over.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How old a node's last report of an unreachable broker may be to count as a vote: the age of a
-/// report, its delivery and a commit.
+/// A vote in a decision must match a report that the node has sent within this time. It covers the
+/// age of the report, its delivery and a commit.
 const VOTE_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Checks {
@@ -154,7 +154,8 @@ impl Checks {
         let digest = decision.plan_digest.unwrap_or_default();
         self.note_chosen_logs(scene, digest, &decision.snapshot, plan);
         for (broker, kind) in plan.failed_brokers() {
-            // The leader of a stuck partition can be healthy, but the outage must be real.
+            // Tanist may replace a healthy leader whose writes are stuck, if the writes really are
+            // blocked. In all other cases, the broker must have had a fault.
             let ends_stuck_writes = is_remedy_for_stuck_writes(kind, broker, &decision.snapshot)
                 && moves_only_blocked_partitions(scene, plan);
             if !ends_stuck_writes {
@@ -582,8 +583,9 @@ fn is_within_blast_radius(unreachable: &[Option<&Rack>], all: usize, share_permi
     count <= limit.max(1)
 }
 
-/// Returns whether Tanist replaces a leader because its writes have waited until the deadline. If
-/// the nodes had doubts about a diagnosis before, the finding still has that name.
+/// Returns whether Tanist replaces a leader only because writes to it have been stuck for too long,
+/// without a certain cause. The finding is then `WritesStuck`, or still `FollowersCutOff` if the
+/// nodes had made that diagnosis earlier without certainty.
 fn is_remedy_for_stuck_writes(kind: FindingKind, leader: BrokerId, snapshot: &Snapshot) -> bool {
     let overdue_votes = snapshot
         .reports
@@ -595,9 +597,9 @@ fn is_remedy_for_stuck_writes(kind: FindingKind, leader: BrokerId, snapshot: &Sn
     kind == FindingKind::WritesStuck || (kind == FindingKind::FollowersCutOff && overdue_votes >= 2)
 }
 
-/// Returns whether a plan moves only blocked partitions, and idle ones with the same leader and a
-/// common follower. Tanist cannot tell those from partitions whose producers wait behind a blocked
-/// request.
+/// Returns whether each partition that a plan moves is really blocked, or is idle and shares its
+/// leader and a follower with a blocked one. Idle partitions are excused, because Tanist cannot
+/// tell them from partitions whose producers wait behind a blocked request.
 fn moves_only_blocked_partitions(scene: Scene<'_>, plan: &Plan) -> bool {
     let truth = scene.kafka.truth();
     let blocked: BTreeSet<_> = truth

@@ -58,7 +58,8 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
     answer_text(answer, style).plain()
 }
 
-/// Like [`answer`], but keeps the actions.
+/// Like [`answer`], but returns a `Text`. The commands in it stay values, so that the web page can
+/// show them as links or buttons.
 #[expect(clippy::too_many_lines, reason = "one text for each response")]
 pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
     let line = |text: Text| wrap(&text, style);
@@ -78,7 +79,8 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Record(entry) => record(entry, style),
         OperatorResponse::Verified(found) => verification(found, style),
         OperatorResponse::Incomplete { answer, missing } => {
-            // The notice comes first, because long answers for assistants are cut off.
+            // Put the notice about missing audit records first, because the end of a long answer is
+            // cut off for AI assistants.
             let notices = missing_audit_records(missing)
                 .into_iter()
                 .map(|notice| line(notice.into()));
@@ -201,7 +203,8 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
                 [alone] => {
                     format!("Tanist has no majority (term {term}): {alone} reaches no other node")
                 }
-                // The others may have a trio leader, for example while this node joins them.
+                // Speak only for this node. The other nodes may have a trio leader that it does not
+                // know yet, for example while it joins them.
                 nodes => format!(
                     "this node knows no trio leader (term {term}), although {} are running",
                     join_and(nodes)
@@ -473,7 +476,7 @@ pub fn role_source(source: &RoleSource) -> String {
     }
 }
 
-/// What people can type, for a sentence that was not understood.
+/// Example questions. They are shown if Tanist has not understood a person's sentence.
 const EXAMPLES: [&str; 5] = [
     "what is wrong?",
     "why is orders-3 lagging?",
@@ -504,7 +507,8 @@ fn meaning(found: &Interpretation, style: Style) -> Text {
     }
 }
 
-/// Returns what stands below the answer to a sentence whose meaning was guessed.
+/// Lists the other commands that a person's sentence could mean. The list is shown below the answer
+/// if Tanist had to guess.
 pub fn other_commands(found: &Interpretation, style: Style) -> Text {
     if found.others.is_empty() {
         Text::default()

@@ -241,8 +241,8 @@ pub(super) fn texts(lines: impl IntoIterator<Item = String>) -> Vec<Text> {
     lines.into_iter().map(Text::from).collect()
 }
 
-/// Topic names by ID. They are escaped when they are read. The default has none, and only counts
-/// partitions.
+/// Topic names by ID, for naming partitions in texts. The names are escaped on output. The default
+/// value knows no names, so it writes "3 partitions" instead of listing them.
 #[derive(Debug, Default, Clone)]
 pub struct TopicNames {
     names: BTreeMap<TopicId, String>,
@@ -336,7 +336,8 @@ impl TopicNames {
         }
     }
 
-    /// Returns the topic names that decisions contain. Later audit records count.
+    /// Collects the topic names from the decisions in these audit records. If several name the same
+    /// topic ID, the last one wins.
     pub(super) fn from_records<'a>(records: impl IntoIterator<Item = &'a AuditRecord>) -> Self {
         let mut all = Self::from_map(&BTreeMap::new());
         for record in records {
@@ -478,7 +479,8 @@ pub fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     let indent: String = plain.chars().take_while(|letter| *letter == ' ').collect();
     let width = usize::from(style.width.max(20));
 
-    // The row of a table must keep the spaces between its columns.
+    // Return a line that fits unchanged. It may be the row of a table, and wrapping would collapse
+    // the spaces between its columns.
     if plain.chars().count() <= width && !plain.ends_with(' ') {
         return line + "\n";
     }

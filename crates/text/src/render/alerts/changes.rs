@@ -52,7 +52,8 @@ pub fn harmful_change(
     )
 }
 
-/// Describes a change that may move no leader, because followers cannot fetch.
+/// Describes a change that waits, because new leaders could delete records or stop writes.
+/// `followers` names the brokers that cause this risk.
 pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText {
     let details = vec![
         text!(
@@ -75,7 +76,8 @@ pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText
     )
 }
 
-/// Describes a change whose new leaders lacked at least this many records.
+/// Describes a change whose elections have deleted at least `records` records, which the new
+/// leaders lacked.
 pub fn change_with_loss(change: ChangeId, records: u64) -> AlertText {
     AlertText::new(
         format!(
@@ -86,7 +88,8 @@ pub fn change_with_loss(change: ChangeId, records: u64) -> AlertText {
     )
 }
 
-/// Describes a failback to a broker that lacked at least this many records.
+/// Describes a failback that has deleted at least `records` records, which `broker` lacked when it
+/// became leader again.
 pub fn failback_with_loss(incident: IncidentId, broker: BrokerId, records: u64) -> AlertText {
     AlertText::new(
         format!(
@@ -97,8 +100,8 @@ pub fn failback_with_loss(incident: IncidentId, broker: BrokerId, records: u64) 
     )
 }
 
-/// Describes an approved change that has ended too early.
-/// `new_plan` is its replacement, while that waits for an approval.
+/// Describes an approved change that has ended too early. `new_plan` is the change that replaces
+/// it, if one waits for an approval.
 pub fn stopped_change(
     change: ChangeId,
     status: &ChangeStatus,

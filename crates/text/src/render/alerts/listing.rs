@@ -21,7 +21,8 @@ pub fn alert_log_line(alert: &Notification) -> String {
 
 /// Returns an alert as text for a list.
 pub(in crate::render) fn alert_line(alert: &Notification) -> Text {
-    // The title and the level change during an incident, so the alert's beginning dates neither.
+    // Show no time for an incident's alert. Its title and level change during the incident, so they
+    // may not have applied since the alert began.
     if alert.incident.is_some() {
         return text!("{}: {}", level_name(alert.level), alert_text(alert));
     }

@@ -21,7 +21,8 @@ pub struct FullDisk<'a> {
 }
 
 impl FullDisk<'_> {
-    /// Rounds down, because each new text of an alert is an audit record and a notification.
+    /// Says how full the directory was, rounded down to a multiple of 5 %. An exact number would
+    /// change often, and each new text of an alert causes an audit record and a notification.
     fn text(self) -> String {
         format!(
             "{} was at least {} % full",

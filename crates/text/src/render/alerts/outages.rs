@@ -47,12 +47,12 @@ pub struct Outage<'a> {
     /// The partitions whose failover waits until their replication throttle is lifted.
     pub throttled: PartitionSet,
     pub drains: Vec<DrainOffer>,
-    /// For each failed broker, those that now lead the partitions which Tanist took from it.
+    /// For each failed broker, the brokers that now lead the partitions that Tanist took from it.
     pub successors: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
     /// Whether Tanist has lately seen a partition lose acknowledged records.
     pub has_lost_records: bool,
 
-    /// Why nodes cannot judge a broker.
+    /// The errors that keep Tanist's nodes from checking whether a broker works.
     pub errors: BTreeSet<ProbeError>,
     pub metadata: &'a ClusterMetadata,
 }
@@ -62,7 +62,7 @@ pub struct Outage<'a> {
 pub struct DrainOffer {
     pub broker: BrokerId,
     pub replicas: usize,
-    /// Replicas of unknown size do not count.
+    /// A lower bound for the size of the replicas to move. Replicas of unknown size are left out.
     pub bytes_min: u64,
     /// Whether a partition has a replica on every working broker already.
     pub needs_new_broker: bool,
@@ -75,24 +75,30 @@ pub struct FailedBroker<'a> {
     pub incident: IncidentId,
     pub response: Response<'a>,
     pub kind: FindingKind,
-    /// How often it has failed in this way since its alert began.
+    /// How often the broker has had this kind of failure since its alert began.
     pub failures: u16,
     pub recovery: Recovery,
     pub isolation: Option<Isolation>,
-    /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
+    /// A lower bound for the number of records that only this broker has. `None` unless Kafka has
+    /// shrunk ISRs to this broker alone.
     pub unreplicated_records: Option<u64>,
     pub data: BrokerData,
-    /// The disk that may have stopped it.
+    /// A nearly full log directory that may have caused the broker's failure.
     pub full_disk: Option<log_dirs::FullDisk<'a>>,
-    /// Whether only a proof or a person can end its failure, which shows no signs now.
+    /// Whether the broker is still suspected, although it shows no signs of its failure now. It
+    /// stays suspected until it has proven that it works, or a person says so.
     pub awaits_proof: bool,
-    /// If writes to it are stuck: the follower that also stands still with other leaders.
+    /// If writes to this broker are stuck: the follower that probably causes it, because it does
+    /// not fetch from other leaders either.
     pub follower_to_blame: Option<BrokerId>,
     pub failback: Failback,
-    /// `None` unless this node has run the failover as the present trio leader.
+    /// Which brokers took over which partitions, why, and which records that has deleted. `None`
+    /// unless this node has run the failover as the present trio leader.
     pub takeovers: Option<&'a Takeovers>,
-    /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC. `None` unless a
-    /// failover waits for a person, and the followers leave the ISR after this kind of failure.
+    /// When the failure will have lasted `replica.lag.time.max.ms`, in milliseconds since 1970 UTC.
+    /// The followers then leave the ISR, so a person must approve the failover before that. `None`
+    /// if no failover waits for an approval, or if this kind of failure leaves the followers in the
+    /// ISR.
     pub deadline_wall_ms: Option<u64>,
 }
 
@@ -102,10 +108,10 @@ const FAILED_CANARY: &str = "Its canary partition has failed: the followers did 
 /// What Tanist does by itself to return the leadership to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failback {
-    /// It has not begun, and no canary partition is planned.
+    /// The failback has not begun, and no canary partition is planned.
     Waits,
     CanaryPlanned,
-    /// One of its plans runs, or its canary partition has no result yet.
+    /// A plan of the failback runs, or the canary partition has no result yet.
     Runs,
 }
 
@@ -114,7 +120,8 @@ pub enum Failback {
 pub enum BrokerData {
     /// Each of its partitions has a complete replica on a broker that works.
     Replicated,
-    /// A partition has no such replica, so this broker may have the best one.
+    /// One of its partitions has no complete replica on a broker that works, so the failed broker
+    /// may have the best replica.
     MayBeNeeded,
     /// The broker was the last replica in sync of a partition.
     LastReplica,
@@ -144,7 +151,8 @@ pub enum Response<'a> {
         /// How long writes have waited for a person.
         approval: Duration,
     },
-    /// With the number of acks=1 records that the plan is known to delete.
+    /// The plan waits for an approval. The number says how many acks=1 records it is known to
+    /// delete.
     AwaitsApproval(PlanDigest, u64),
     /// The plan waits for an approval, because these followers would block writes.
     WouldBlockWrites(PlanDigest, &'a BlockingFollowers),
@@ -157,12 +165,13 @@ pub enum Response<'a> {
     },
     DoesNotAct(&'a Inaction),
     PlanFailed,
-    /// The other brokers did not fetch from the recovered broker, so others lead its partitions.
+    /// The failback has failed: the followers did not fetch from the recovered broker. So other
+    /// brokers lead its partitions.
     FailbackFailed,
     /// Tanist returns the leadership when the broker has been healthy for this long.
     WillFailBack {
         stable_time: Duration,
-        /// What the failback waits for although that time is over.
+        /// Why the failback still waits, if the broker has been healthy for `stable_time` already.
         waits_for: Option<&'a Inaction>,
     },
 }
@@ -259,7 +268,8 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     }
 }
 
-/// Says what becomes of the failback of a broker, and what its failover has deleted.
+/// Says whether a broker's failback is planned or running, and which records its failover has
+/// deleted.
 fn failback_and_loss(failed: &FailedBroker, metadata: &ClusterMetadata) -> Vec<Text> {
     let mut details = Vec::new();
     match failed.failback {
@@ -271,7 +281,7 @@ fn failback_and_loss(failed: &FailedBroker, metadata: &ClusterMetadata) -> Vec<T
         Failback::Runs => details.push(text!("The failback of {} is running.", failed.broker)),
     }
 
-    // While the broker is down, the text about its takeover has the loss.
+    // While the broker is down, `takeover_text` reports the deleted records. Do not repeat them.
     let deleted = match failed.takeovers {
         Some(takeovers) if failed.recovery != Recovery::Down => takeovers.loss.deleted.as_ref(),
         _ => None,
@@ -287,7 +297,7 @@ fn failback_and_loss(failed: &FailedBroker, metadata: &ClusterMetadata) -> Vec<T
     details
 }
 
-/// Says who has taken over, and what that has lost.
+/// Says which brokers have taken over from the failed ones, and which records that has lost.
 fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
     let mut replaced = Vec::new();
     let mut others = Vec::new();
@@ -311,7 +321,8 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
         "The leadership of {brokers} is now with {}.",
         sentences::few_brokers(leaders)
     );
-    // Without the plans, this node does not know whether the audit log has a count.
+    // By default, say nothing about the number of lost acks=1 records. Unless this node has run the
+    // failover, it does not know whether the audit log has that number.
     let mut acks_one = format!("acks=1: at least those that only {brokers} had.");
     if let [failed] = replaced.as_slice()
         && let Some(takeovers) = failed.takeovers
@@ -335,7 +346,9 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
     vec![who.into(), text!("Records lost? {losses}")]
 }
 
-/// Returns the only broker of an outage if clients still write to it, and nothing worse is known.
+/// Returns the failed broker if the guard holds its failover back because clients still write to
+/// it, although Tanist cannot reach its client listener. Returns `None` if several brokers are
+/// down, or if a partition is offline or below `min.insync.replicas`.
 fn broker_with_clients(
     down: &[&FailedBroker],
     partitions: &AffectedPartitions,
@@ -410,8 +423,8 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
     }
 }
 
-/// Says what happened to the brokers. The worst problem counts, but it never hides a gray failure,
-/// which no other tool shows.
+/// Says what happened to the brokers. If they have different problems, the text names the worst
+/// one. It always mentions a gray failure too, because no other tool shows those.
 fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
     if let Some(follower) = failed.first().and_then(|first| first.follower_to_blame)
         && failed
@@ -456,7 +469,8 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
 
     match failed.first() {
         _ if down > 0 && down == brokers_total => format!("all {brokers_total} brokers are down"),
-        // The sentence of this kind ends with the broker, so it can name several.
+        // The sentence for `FollowersCutOff` ends with the broker's name, so a list of names fits
+        // there too.
         Some(first)
             if failed
                 .iter()
@@ -464,7 +478,8 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
         {
             first.kind.problem(&names(&|_| true))
         }
-        // "Down" would be wrong for a broker that runs, and "problems" says too little.
+        // Name the problem of each broker. A broker with a gray failure still runs, so "are down"
+        // would be wrong, and "have problems" would say too little.
         _ if failed.len() == 2 && !gray.is_empty() => {
             let problems: Vec<String> = failed
                 .iter()
@@ -534,8 +549,8 @@ fn recovery_title(brokers: &[FailedBroker]) -> String {
     }
 }
 
-/// Says for each broker what Tanist does about it. If there are several, each sentence begins with
-/// those that it is about.
+/// Says what Tanist does about each failed broker. If there are several, each sentence begins with
+/// the names of the brokers that it is about.
 fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
     let mut sentences: Vec<(Text, Vec<BrokerId>)> = Vec::new();
     for failed in &outage.brokers {
@@ -641,7 +656,8 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
                 _ => text!("Tanist does not act: {}.", why_text),
             }
         }
-        // The undo would return the leadership to brokers that are down.
+        // Do not offer the undo while the broker is down: it would return the leadership to that
+        // broker.
         Response::PlanFailed if failed.recovery == Recovery::Down => {
             text!(
                 "Tanist's last plan failed in part, or its result is unknown: {}",
@@ -652,7 +668,8 @@ fn response(failed: &FailedBroker, metadata: &ClusterMetadata) -> Option<Text> {
             "Tanist's last plan failed, or its result is unknown. To restore the replica order: {}",
             actions::undo(failed.incident)
         ),
-        // The alert says elsewhere what to check and to run.
+        // Add no advice while the broker counts as down. Another part of the alert then says what
+        // to check and which command to run.
         Response::FailbackFailed if failed.recovery == Recovery::Down => FAILED_CANARY.into(),
         Response::FailbackFailed => text!(
             "{FAILED_CANARY} {NOT_FETCHING_CAUSES} Then run: {}",
@@ -686,7 +703,8 @@ fn inaction_text(why: &Inaction, metadata: &ClusterMetadata) -> Text {
     sentences::inaction(why, &names)
 }
 
-/// Says that a failover does not free the clients of these silent brokers.
+/// Warns that clients with open connections to these silent brokers may keep waiting after a
+/// failover, until their own timeouts expire.
 pub(in crate::render) fn own_timeouts(brokers: &[BrokerId]) -> String {
     format!(
         "Clients with open connections to {} may wait for their own timeouts, even after a \
@@ -729,8 +747,9 @@ fn isolation_text(
     })
 }
 
-/// Says what the end of a leader without followers would cost. The number is rounded down to a
-/// power of ten, because each new text of an alert is an audit record and a notification.
+/// Warns that stopping this broker can lose records, because it is the only replica in some ISRs.
+/// Their number is rounded down to a power of ten, so that it rarely changes: each new text of an
+/// alert causes an audit record and a notification.
 fn unreplicated_text(
     FailedBroker {
         broker,
@@ -750,8 +769,9 @@ fn unreplicated_text(
     ))
 }
 
-/// Warns of an empty replacement. If Kafka elects it, the other replicas delete their records to
-/// match it.
+/// Tells the reader to keep the disks of a failed broker that may have the only complete replica of
+/// a partition. If the broker starts with empty disks and Kafka elects it, the other replicas
+/// delete their records to match it.
 fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<Text> {
     match data {
         BrokerData::Replicated => None,
@@ -774,7 +794,9 @@ fn lower_min_isr_text(down: &[&FailedBroker], outage: &Outage<'_>) -> Option<Tex
         return None;
     };
     let affected = &outage.partitions;
-    // When the minimum changes, Kafka forgets the ELR, which a partition without a leader needs.
+    // Offer nothing while a partition lacks a working leader. A change of `min.insync.replicas`
+    // makes Kafka clear the eligible leader replicas (ELR), which such a partition needs to get a
+    // new leader.
     let lacks_leaders = !affected.offline.is_empty() || affected.leader_unreachable > 0;
     if lacks_leaders || !failed.kind.has_stopped() || !affected.also_needed.is_empty() {
         return None;
@@ -814,8 +836,8 @@ fn lower_min_isr_text(down: &[&FailedBroker], outage: &Outage<'_>) -> Option<Tex
     ))
 }
 
-/// Offers a drain. Its size is rounded down to a power of ten, because each new text of an alert is
-/// an audit record and a notification.
+/// Offers to drain a dead broker. The amount of data is rounded down to a power of ten, so that it
+/// rarely changes: each new text of an alert causes an audit record and a notification.
 fn drain_text(offer: &DrainOffer) -> Text {
     let broker = offer.broker;
     let size = match offer.bytes_min.checked_ilog10() {
@@ -894,7 +916,8 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             None => (failed.broker, failed.kind),
         })
         .collect();
-    // Writes that are stuck have no known cause, so their remedy is a guess that a throttle replaces.
+    // `WritesStuck` has no known cause, so its remedy is only a guess. Leave that remedy out if a
+    // replication throttle is too low, because the throttle is the likelier cause.
     let is_throttled = is_throttle_too_low(&outage.partitions);
     let remedies = causes
         .into_iter()
@@ -955,7 +978,8 @@ fn until_in_sync(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<Text> {
         ));
     }
 
-    // Other alerts can have further such partitions, so a count would contradict `tanist status`.
+    // Do not say how many partitions have no replica to spare. Other alerts can cover more of them,
+    // so this alert's number could contradict `tanist status`.
     if !outage.partitions.at_min_isr.is_empty() {
         steps.push(
             "Some partitions have no replica to spare. Do not stop another broker until this alert \

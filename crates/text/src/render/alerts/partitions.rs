@@ -28,12 +28,12 @@ use crate::{Text, actions, text};
 /// An alert contains commands for at most this many topics.
 const NAMED_TOPICS_MAX: usize = 3;
 
-/// Why followers do not fetch from a leader that works.
+/// What to check if followers do not fetch from a leader that works.
 pub(super) const NOT_FETCHING_CAUSES: &str = "Check the network between these brokers. If the \
     address of the leader has changed, restart the brokers that still use the old one.";
 
-/// Followers that work but do not fetch from these leaders. If one of the two sets is empty, the
-/// other one is the reason.
+/// Followers that run but do not fetch, and the leaders from which they should fetch. If Tanist
+/// knows which side is at fault, only that side's set is filled.
 #[derive(Debug, Default)]
 pub struct StuckFollowers {
     pub followers: BTreeSet<BrokerId>,
@@ -58,7 +58,8 @@ pub fn cluster(
     metadata: &ClusterMetadata,
 ) -> AlertText {
     let effect = effect(partitions, metadata);
-    // A broker can run without its replica, for example if a log directory has failed.
+    // Find the brokers that run, although they have a partition's last in-sync replica. That
+    // replica can still be offline, for example if its log directory has failed.
     let mut running = partitions.last_replicas.clone();
     running.retain(|broker| error.is_none() && metadata.is_active(*broker));
     let mut details = partition_details(partitions, &running);
@@ -128,7 +129,8 @@ pub fn other_cluster() -> AlertText {
     )
 }
 
-/// `problem` names both addresses, and says what to do.
+/// Describes a broker whose advertised address Tanist cannot reach. `problem` is the complete
+/// explanation, with the addresses and what to do.
 pub fn wrong_advertised_address(problem: &str) -> AlertText {
     AlertText::new(
         "Kafka advertises an address that Tanist cannot reach".to_owned(),
@@ -136,8 +138,11 @@ pub fn wrong_advertised_address(problem: &str) -> AlertText {
     )
 }
 
-/// Names the followers and the leader, if there is only one of either. The log end offsets show a
-/// wait, but not its cause: a follower may be cut off, throttled, or busy with new metadata.
+/// Says for an alert's title which leaders' writes wait for which followers. Returns `None` if
+/// there are several of both, or none at all.
+///
+/// The title names no cause, because log end offsets show none: a follower may be cut off,
+/// throttled, or busy with new metadata.
 fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     let followers = join_and(&stuck.followers);
     let leaders = join_and(&stuck.leaders);
@@ -150,8 +155,11 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     }
 }
 
-/// `topics` counts the `partitions`. `out_of_sync` are the brokers whose replicas of them are not
-/// in sync. In `by_setting`, all replicas are.
+/// Describes partitions that would refuse acks=all writes if one more replica left the ISR.
+///
+/// `topics` has their number per topic. `out_of_sync` are the brokers whose replicas are missing
+/// from the ISRs. `by_setting` counts the partitions whose replicas are all in sync, but whose
+/// `min.insync.replicas` needs all of them.
 pub fn no_replica_to_spare(
     partitions: &PartitionSet,
     topics: &TopicCounts,
@@ -191,8 +199,9 @@ pub fn no_replica_to_spare(
     .about_partitions()
 }
 
-/// Describes partitions that have fewer replicas than the others of their topics. `last` are those
-/// with a single one. Each request would add the replicas of one topic.
+/// Describes partitions that have fewer replicas than the other partitions of their topics. `last`
+/// are the partitions with only one replica left. Each of the `requests` would add the missing
+/// replicas of one topic.
 pub fn lost_replicas(
     partitions: &PartitionSet,
     last: &PartitionSet,
@@ -347,7 +356,7 @@ pub fn lost_records(
 
 /// Names the partitions that have lost records, the largest losses first.
 fn losses_by_partition(lost: &BTreeMap<PartitionId, LostRecords>, names: &TopicNames) -> Vec<Text> {
-    // The title says all about a single partition.
+    // If only one partition has lost records, the alert's title names it already.
     if lost.len() == 1 {
         return Vec::new();
     }

@@ -13,8 +13,8 @@ use crate::render::formatting::{duration_text, join_and};
 use crate::render::kafka::probe_errors::probe_subject;
 use crate::{Text, actions, text};
 
-/// Warns that forwarded requests get no response. Tanist talks only to brokers, so it cannot tell
-/// whether Kafka has an active controller.
+/// Warns that Kafka's controller does not respond to the requests that brokers forward to it.
+/// Tanist talks only to brokers, so it cannot tell whether Kafka has an active controller.
 pub fn controller_unreachable() -> AlertText {
     AlertText::new(
         "Kafka's controller does not respond through any broker, so Tanist cannot fail over"
@@ -32,7 +32,8 @@ pub fn controller_unreachable() -> AlertText {
     )
 }
 
-/// Describes the regular readings that a node lacks, each with the brokers that it is about.
+/// Says which of its regular probes give a node no data. `missing` has the affected brokers for
+/// each kind of probe.
 pub fn missing_readings(
     node: NodeId,
     missing: &BTreeMap<ProbeKind, BTreeSet<BrokerId>>,
@@ -173,7 +174,7 @@ pub fn faulted_node(node: NodeId, reason: &str) -> AlertText {
     )
 }
 
-/// Warns that a Tanist node does not report, so that no further one may fail.
+/// Warns that a Tanist node does not report. If a second node fails, the trio has no majority.
 pub fn silent_node(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the Tanist node {node} does not report"),
@@ -184,7 +185,7 @@ pub fn silent_node(node: NodeId) -> AlertText {
     )
 }
 
-/// Describes nodes whose changes Kafka refuses.
+/// Describes Tanist nodes that Kafka does not allow to change the cluster.
 pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(
         format!("Kafka refuses changes from {}", join_and(nodes)),
@@ -235,8 +236,8 @@ pub fn authentication_failed<'a>(
     )
 }
 
-/// Describes certificates that nodes need to connect to Kafka. Each text names one and says what to
-/// do.
+/// Warns about expiring certificates that `nodes` need to connect to Kafka. Each text in
+/// `certificates` names one certificate and says what to do.
 pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
     let subject = if certificates.len() == 1 {
         "a certificate expires"

@@ -11,12 +11,12 @@ use crate::render::formatting::{
 };
 use crate::{Text, actions, text};
 
-/// From this share on, a disk is too full for new replicas.
+/// A disk that is at least this full has no room for new replicas.
 const FULL_PERCENT: u16 = 85;
 
 const NOT_KNOWN_YET: &str = "not known yet";
 
-/// The text lists so many topics.
+/// The text lists at most this many topics.
 const TOPICS_MAX: usize = 20;
 
 pub(crate) fn capacity(view: &CapacityView, style: Style) -> Text {
@@ -76,7 +76,7 @@ pub(crate) fn capacity(view: &CapacityView, style: Style) -> Text {
     )
 }
 
-/// Says when a disk is full.
+/// Says how long it will take until a disk is full, according to the forecast.
 pub fn full_in(disk: &DiskView) -> String {
     match disk.forecast {
         None => NOT_KNOWN_YET.to_owned(),
@@ -159,7 +159,8 @@ pub fn kept_for(topic: &TopicSize) -> String {
     match topic.retention {
         None if !topic.has_known_settings => "not known".to_owned(),
         None => "no limit".to_owned(),
-        // Kafka keeps the newest record of each key.
+        // A retention of zero stands for a compacted topic, in which Kafka keeps the newest record
+        // of each key.
         Some(time) if time.is_zero() => "compacted".to_owned(),
         Some(time) => duration_text(time),
     }

@@ -188,7 +188,8 @@ fn outlook_table(view: &CheckupView, style: Style) -> Text {
 
         add_row(failure, outlook.connected);
         if outlook.failure == BrokerFailure::Hang {
-            // Tanist does not know whether isolate.command works without the broker's host.
+            // For a lost host, show the time with Kafka alone in Tanist's column too. Tanist does
+            // not know whether `isolate.command` works while the broker's host is gone.
             add_row("the host is lost", alone);
         }
     }

@@ -81,8 +81,8 @@ pub fn event_rows(view: &EventsView) -> Vec<(String, String)> {
     rows.collect()
 }
 
-/// Describes the changes of one moment. Leaders that one broker lost to several others share a
-/// line.
+/// Describes the cluster events that have the same time. If a broker has lost leadership to several
+/// other brokers, these events share one line.
 fn lines(moment: &[ClusterEvent]) -> Vec<String> {
     let mut moved: BTreeMap<BrokerId, Vec<(BrokerId, &RangesByTopic)>> = BTreeMap::new();
     for event in moment {
@@ -99,7 +99,8 @@ fn lines(moment: &[ClusterEvent]) -> Vec<String> {
     moment
         .iter()
         .filter_map(|event| match &event.change {
-            // The first of these changes describes all of them.
+            // The line for the first event of an old leader covers all its events. It takes them
+            // out of `moved`, so that the later ones get no line.
             ClusterChange::Leaders {
                 from: Some(from),
                 to: Some(_),

@@ -30,7 +30,8 @@ pub type GroupAlerts = BTreeMap<&'static str, AlertText>;
 /// A list or an alert explains at most this many groups.
 const EXPLAINED_MAX: usize = 3;
 
-/// From this lag on, "keeps up" would promise too much.
+/// A group with at least this lag is not described as "keeps up", even if it does not count as
+/// behind. The text states its lag instead.
 const NOTABLE_LAG: Duration = Duration::from_secs(20);
 
 /// The headings of [`progress_cells`].
@@ -125,8 +126,8 @@ pub(crate) fn groups(view: &GroupsView, style: Style) -> Text {
         )
 }
 
-/// Returns the groups that a list explains: the worst ones, and those that have lost, skipped or
-/// repeated records. No row shows that.
+/// Returns the groups that get an explanation in the list of groups: the worst ones, and a few more
+/// that have lost, skipped or repeated records. The table has no column for such records.
 pub fn explained(view: &GroupsView) -> impl Iterator<Item = &GroupView> {
     let has_history = |group: &GroupView| group.retention.is_some() || !group.jumps.is_empty();
     let notable = view.groups.iter().filter(|group| group.needs_explanation());
@@ -139,7 +140,7 @@ pub fn explained(view: &GroupsView) -> impl Iterator<Item = &GroupView> {
         .chain(others.take(EXPLAINED_MAX))
 }
 
-/// Says in one sentence how many groups do not keep up, and about how many this is not known.
+/// Says in one sentence how many groups do not keep up, and how many groups Tanist cannot judge.
 pub fn headline(view: &GroupsView) -> String {
     let topics = &view.query.topics;
     let of = match topics.first() {
@@ -199,7 +200,7 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
     lines
 }
 
-/// Says how many rows a list lacks.
+/// Says that a list shows only the worst `shown` of `all` rows. Returns `None` if it shows all.
 pub fn left_out(all: usize, shown: usize, noun: &str) -> Option<String> {
     (shown < all).then(|| format!("These are the worst {shown} of {}.", count_text(all, noun)))
 }
@@ -323,7 +324,7 @@ fn if_left_on_purpose(group: &GroupView, topic: &str) -> Text {
     )
 }
 
-/// Like [`cause_text`], if Tanist names no cause.
+/// Like [`cause_text`], for a group whose diagnosis has no cause. Says which evidence is missing.
 fn missing_evidence_text(
     group: &GroupView,
     diagnosis: &Diagnosis,
@@ -398,7 +399,7 @@ fn member_text(diagnosis: &Diagnosis) -> String {
         .map_or_else(|| "the group".to_owned(), named)
 }
 
-/// Returns a part of a sentence with the cause, and a sentence that says what to do.
+/// Returns why a group lags, as a part of a sentence, and a sentence that says what to do.
 #[expect(
     clippy::too_many_lines,
     reason = "one text and one remedy for each cause"
@@ -544,7 +545,8 @@ fn cause_text(
     (text, Some(advice))
 }
 
-/// People compare the rates in a sentence, so all of them have the unit that suits the lowest one.
+/// Returns the rate `per_min` in records per minute or per second. The lowest rate in the sentence
+/// decides the unit, so that all its rates have the same unit and are easy to compare.
 fn rate_in_unit_of(lowest_per_min: u64, per_min: u64) -> String {
     if lowest_per_min < 600 {
         format!("{per_min} records/min")
@@ -553,7 +555,8 @@ fn rate_in_unit_of(lowest_per_min: u64, per_min: u64) -> String {
     }
 }
 
-/// A lag is an estimate, so a long one has no seconds.
+/// Returns a lag as text. From one minute on, the seconds are left out, because a lag is only an
+/// estimate.
 pub(crate) fn coarse_time(lag: Duration) -> String {
     match lag.as_secs() {
         seconds @ 0..60 => format!("{seconds} s"),
@@ -609,7 +612,8 @@ pub fn members_text(group: &GroupView) -> String {
     }
 }
 
-/// Says who reads a partition, and if there is no commit for it.
+/// Names the group member that reads a partition. Also says if the group has never committed an
+/// offset for the partition, or no longer subscribes to its topic.
 pub fn reader(row: &GroupPartition) -> String {
     match (row.member.as_deref(), row.committed) {
         (Some(member), Some(_)) => escape(member),
@@ -620,8 +624,9 @@ pub fn reader(row: &GroupPartition) -> String {
     }
 }
 
-/// Returns a name that any client of Kafka can choose, so that no reader or chat program takes a
-/// part of it for Tanist's own words or for a link.
+/// Makes a name safe to show that a Kafka client has chosen, such as a group ID. An unusual name is
+/// quoted and loses its square brackets, so that no part of it looks like Tanist's own words or
+/// like a link in a chat program.
 fn chosen_name(name: &str) -> String {
     if shell_word(name) == name {
         name.to_owned()

@@ -1,4 +1,5 @@
-//! What clients feel now, as one sentence: what, since when, why, and what to do.
+//! Describes a present outage as clients see it: which partitions do not work, since when, why, and
+//! what to do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,8 +47,8 @@ pub(crate) fn impact_without_time(impact: &Impact) -> Text {
     )
 }
 
-/// Returns only "4 partitions of orders refuse writes with acks=all." Several topics are only
-/// counted.
+/// Returns only the effect: "4 partitions of orders refuse writes with acks=all." If several topics
+/// are affected, gives their number instead of their names.
 pub(crate) fn impact_headline(impact: &Impact) -> String {
     let topics = &impact.topics;
     let subject = match topics.len() {
@@ -87,7 +88,8 @@ pub(crate) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
                 format!(", because of {}", join_and(blamed))
             };
 
-            // The headline counts only the partitions with the worst effect.
+            // The headline above this sentence counts only the partitions with the worst effect. If
+            // there are other effects too, add the total.
             if several
                 .iter()
                 .all(|impact| Some(impact.effect) == several.first().map(|worst| worst.effect))
@@ -103,9 +105,9 @@ pub(crate) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
     full_sentence(reason.trim_start_matches([',', ' ']))
 }
 
-/// Returns only "Start b2."
+/// Returns only the advice for an impact, such as "Start b2."
 pub(crate) fn impact_advice(impact: &Impact) -> Text {
-    // The reason, which names the followers, is elsewhere.
+    // Name the followers in the advice, because it is shown apart from the reason that names them.
     if impact.down.is_empty() && !impact.followers.is_empty() && !impact.leaders.is_empty() {
         return text!(
             "{}If this lasts, check the disks of {} and the network between them.",
@@ -146,7 +148,8 @@ fn what(Impact { effect, topics, .. }: &Impact) -> String {
     }
 }
 
-/// Says since when and why, and what to do.
+/// Returns since when and why the partitions of an impact do not work, and what the reader should
+/// do.
 fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
     let Impact {
         down,
@@ -236,8 +239,8 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
     (since + &cause, next)
 }
 
-/// Says why and what to do, in the order of the alerts. Brokers that are down come first, because
-/// their start interrupts no client.
+/// Returns the causes of an impact and their remedies, in the same order as in alerts. Brokers that
+/// are down come first, because starting them interrupts no client.
 fn down_reason_and_next(impact: &Impact) -> (String, Text) {
     let mut causes = Vec::new();
     let mut next = Text::default();
@@ -263,7 +266,7 @@ fn down_reason_and_next(impact: &Impact) -> (String, Text) {
         } else {
             "have"
         };
-        // Kafka may still have these followers in the ISRs.
+        // Do not call these followers "out of sync": Kafka may still have them in the ISRs.
         causes.push(format!("{followers} {has} not caught up"));
         next += &text!(" If this lasts, check the disk and the network of {followers}.");
     }
@@ -271,7 +274,8 @@ fn down_reason_and_next(impact: &Impact) -> (String, Text) {
     (format!(", because {}", causes.join(", and ")), next)
 }
 
-/// Says why and what to do, if some of the missing brokers still run.
+/// Returns the cause of an impact and its remedy, if some of the brokers that the partitions lack
+/// still run, but Kafka has fenced them.
 fn fenced_reason_and_next(impact: &Impact) -> (String, Text) {
     let fenced = &impact.fenced_but_running;
     let run = if fenced.len() == 1 { "runs" } else { "run" };
@@ -335,8 +339,9 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
 
 /// Begins an answer about a broker with why it leads more or fewer partitions than the others.
 ///
-/// `failed` are the brokers with an open incident. They explain uneven leaders, and a balance could
-/// give them partitions. The same holds for brokers that are in maintenance, demoted or fenced.
+/// `failed` are the brokers with an open incident. While a broker has failed, is in maintenance,
+/// demoted or fenced, the answer gives that as the reason. It then suggests no balancing, which
+/// could move partitions to that broker.
 pub fn add_leadership(
     explanation: &mut Explanation,
     view: &LeadershipView,
@@ -432,7 +437,7 @@ pub(crate) fn begin_with(explanation: &mut Explanation, first: Text) {
     explanation.found = AnswerFound::Yes;
 }
 
-/// Returns the sentences, each with a word in front that readers find at once.
+/// Returns one line for each impact. It begins with "NOW:", so that readers find it at once.
 pub(crate) fn impact_lines(impacts: &[Impact], now_wall_ms: u64, style: Style) -> Text {
     impacts
         .iter()

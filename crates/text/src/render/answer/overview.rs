@@ -28,7 +28,8 @@ const NOT_ALL_KNOWN: &str = "So it does not know whether all partitions are serv
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
     Fine,
-    /// All partitions work, but clients may still feel a failure, or one more stops writes.
+    /// All partitions work. But clients may still be affected by a failure, or one more failure
+    /// would stop writes.
     AtRisk,
     /// Clients are affected.
     Outage,
@@ -50,7 +51,8 @@ pub struct Overview {
     pub alerts: Vec<(String, String)>,
 }
 
-/// An open incident, as three answers.
+/// What the web page says about an open incident: what happened, what Tanist has done, and what a
+/// person should do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentAnswers {
     pub id: IncidentId,
@@ -63,8 +65,8 @@ pub struct IncidentAnswers {
     pub plan: Option<PlanDigest>,
 }
 
-/// `partition_count` is the number of all partitions. `failures` forecasts what the next failure
-/// stops, the worst first.
+/// Builds the first lines of the web page. `partition_count` is the number of all partitions.
+/// `failures` has a forecast for each possible next failure, the worst first.
 pub fn overview(
     view: &StatusView,
     partition_count: Option<u32>,
@@ -93,7 +95,8 @@ pub fn overview(
         .iter()
         .filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
 
-    // An incident says what to do about its broker, but not how to recover partitions.
+    // Skip the advice for an impact if the incidents of its brokers give it already. But an
+    // incident does not say how to recover partitions without a leader, or to lift a throttle.
     let has_incident = |broker: &BrokerId| {
         view.incidents
             .iter()
@@ -134,8 +137,8 @@ pub fn overview(
     }
 }
 
-/// Returns the alert that the first line is about. Some paging alerts are not about partitions, for
-/// example if no client can connect.
+/// Returns the paging alert that becomes the headline when no partition is known to be affected. An
+/// outage need not show in the partitions, for example if no client can connect.
 pub(crate) fn headline_alert(view: &StatusView) -> Option<&Notification> {
     let is_outage = |alert: &&Notification| alert.is_ongoing_page() && alert.key != LOST_RECORDS;
     if view.impacts.is_empty() {
@@ -204,7 +207,8 @@ fn verdict(
     }
 
     match partition_count {
-        // A user without permissions sees an empty cluster, too.
+        // Do not report an empty cluster as healthy: it also looks empty if Tanist's Kafka user
+        // lacks permissions.
         Some(0) if super::status::has_current_metadata(view) => (
             Urgency::Unknown,
             "Tanist sees no topics.".to_owned(),

@@ -75,7 +75,8 @@ fn headline(view: &ReplayView) -> Text {
     }
 }
 
-/// Says what another `detect.timeout` would have changed.
+/// Says how a different `detect.timeout` would have changed Tanist's reaction to a time in which a
+/// broker did not respond.
 fn silence_text(silence: &Silence) -> String {
     let Silence {
         broker,

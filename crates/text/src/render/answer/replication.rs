@@ -17,7 +17,7 @@ use crate::render::formatting::{
 use crate::render::sentences::{broker_state, problem, start_or_recover};
 use crate::{Text, actions, text};
 
-/// Older metadata can be wrong, so the reader is warned.
+/// If the metadata of an answer is older than this, the answer warns that it may be wrong.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) fn brokers(view: &BrokersView, style: Style) -> Text {
@@ -76,7 +76,8 @@ fn brokers_summary(view: &BrokersView) -> String {
     format!("{brokers}; {replicas}")
 }
 
-/// Returns `None` if neither Kafka nor the nodes see anything wrong with the broker.
+/// Says what is wrong with a broker. Returns `None` if neither Kafka nor Tanist's nodes see a
+/// problem.
 fn trouble_text(broker: &BrokerReplicasView) -> Option<String> {
     if broker.unreachable || broker.state != BrokerState::Active {
         Some(format!("{} is {}", broker.id, state_text(broker)))

@@ -33,13 +33,14 @@ const SAFE_REPLICAS: u32 = 3;
 /// The remedy for a cluster with too few brokers for another replica, and its price.
 pub(crate) const LOWER_MIN_ISR: &str = "lower min.insync.replicas, and accept that fewer failed \
     disks can then lose acknowledged records";
-/// Metadata is read every few seconds.
+/// If the metadata is older than this, the answer says so. Tanist normally reads it every few
+/// seconds.
 const OLD_METADATA: Duration = Duration::from_secs(60);
 
 pub(crate) fn risks(view: &RisksView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text += &match view.risks.len() {
-        // What has stopped is worse than every risk.
+        // Do not print "No risks found" while partitions are down, which is worse than any risk.
         0 if !view.impacts.is_empty() => String::new(),
         0 => "No risks found: any one broker can fail, and all topics still accept writes.\n"
             .to_owned(),
@@ -85,7 +86,7 @@ pub fn risk_text(risk: &Risk) -> Text {
     text!("{} {}", problem(risk), remedy(risk))
 }
 
-/// The same for a risk in the list of a cluster.
+/// Like `risk_text`, but fits the remedy to the number of brokers in the cluster.
 pub fn listed_risk_text(risk: &Risk, view: &RisksView) -> Text {
     text!("{} {}", problem(risk), remedy_with(risk, view.brokers))
 }
@@ -252,8 +253,8 @@ fn problem(risk: &Risk) -> String {
     }
 }
 
-/// Returns what to do about a risk in a cluster of this size. A command that needs more brokers
-/// would be refused.
+/// Returns the remedy for a risk in a cluster with this many brokers. If the usual remedy needs
+/// more replicas than there are brokers, its command would be refused, so this gives other advice.
 fn remedy_with(risk: &Risk, brokers: usize) -> Text {
     let replicas = match risk {
         Risk::InternalTopicOneReplica { .. } | Risk::OneReplica { .. } => Some(SAFE_REPLICAS),
@@ -288,7 +289,8 @@ fn remedy_with(risk: &Risk, brokers: usize) -> Text {
     )
 }
 
-/// Offers the `min.insync.replicas` with which one of this many replicas may fail.
+/// Offers the command that lowers `min.insync.replicas` to `replicas - 1` (at least 1), so that the
+/// topic still accepts writes if one replica fails.
 pub(crate) fn lower_min_isr(topic: TopicName, replicas: u32) -> Text {
     actions::change(&ChangeRequest::Setting {
         internal: topic.looks_internal(),
@@ -324,7 +326,8 @@ fn remedy(risk: &Risk) -> Text {
             } else {
                 RETENTION_MS
             };
-            // What arrives in half of the time that is left fits in any case.
+            // Suggest a retention of half the time until the disk is full. The records that arrive
+            // within that time fit on the disk in any case.
             let value = Some(format!("{}m", (within.as_secs() / 120).max(1)));
             let limit = topic.parse().ok().map(|topic: TopicName| {
                 let internal = topic.looks_internal();
@@ -437,7 +440,8 @@ pub(crate) fn cannot_see(hidden: &HiddenPartitions) -> String {
     )
 }
 
-/// Says how hidden partitions become visible. An ACL that denies wins over all that allow.
+/// Says how to let Tanist see the partitions that an ACL hides. Granting Describe may not be
+/// enough, because an ACL that denies wins over all that allow.
 pub(crate) fn grant_describe() -> Text {
     text!(
         "Grant the permission, and remove any ACL that denies it. This prints the command: {}",

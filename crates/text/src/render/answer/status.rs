@@ -217,8 +217,9 @@ pub(crate) fn has_current_metadata(view: &StatusView) -> bool {
             .any(|probe| probe.probe == ProbeKind::Metadata)
 }
 
-/// Returns the brokers that lead partitions without a proof that they respond, or with a reason for
-/// doubt. That Tanist has found no failure is no such proof.
+/// Returns the partition leaders that are not known to work: the nodes do not reach them now, or
+/// Tanist doubts that their partitions work. A broker can be in this list although Tanist has found
+/// no failure of it.
 pub(crate) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
     view.brokers
         .iter()
@@ -304,7 +305,8 @@ fn at_risk(
     })
 }
 
-/// Returns the alerts that need a person. The incidents already tell the rest.
+/// Returns the alerts that need a person. `status` leaves out the other alerts, because its lines
+/// about incidents have the same information.
 fn alerts(view: &StatusView) -> impl Iterator<Item = &Notification> {
     view.alerts.iter().filter(|alert| alert.needs_person())
 }
@@ -360,7 +362,8 @@ pub(crate) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
         });
     }
 
-    // Hidden controllers are no fault, so they are no task for people who only watch the cluster.
+    // In mode `observe`, do not warn that Kafka denies `DescribeQuorum` or does not offer it. The
+    // controllers may be healthy, and Tanist does not fail over in that mode anyway.
     if let Some(obstacle) = view.failover_obstacle
         && (obstacle != FailoverObstacle::ControllersHidden || view.mode != Mode::Observe)
     {
@@ -444,7 +447,8 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         )))
     );
     let text: Text = match (state, failback) {
-        // It has responded all the time, and only a failback shows whether it works again.
+        // Do not say that the broker "is back" after a gray failure. It has responded all the time,
+        // and only a failback shows whether it works again.
         (
             None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }),
             Some(failback),
@@ -484,8 +488,8 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
             sentences::past_problem(*kind, *broker),
             actions::show_plan(plan)
         ),
-        // A plan that waits for people, or that the guard stops, says more than the time that is
-        // left.
+        // If the failback waits for an approval, or the guard holds it back, say so. That is more
+        // useful than the time until the failback is due.
         (Some(IncidentState::PendingApproval(plan)), Some(_)) => text!(
             "{broker} is back; the plan that returns its leadership waits for your approval: {}",
             actions::show_plan(plan)
@@ -577,7 +581,9 @@ fn leaders_after_failover(broker: BrokerId, impacts: &[Impact]) -> &'static str 
     text
 }
 
-/// Says to start a broker. After an unclean election, its start can delete the last copy of records.
+/// Tells the reader to start a broker, or first to read the alert about lost records if there is
+/// one. After an unclean election, the old leader deletes the last copy of those records when it
+/// starts.
 pub(crate) fn start_again(broker: BrokerId, view: &StatusView) -> String {
     if view.alerts.iter().any(|alert| alert.key == LOST_RECORDS) {
         format!("Read the alert about lost records before you start {broker}")
@@ -678,7 +684,7 @@ fn failed_log_dirs(view: &StatusView) -> Vec<String> {
 
 /// Says which settings do not have the value of the settings files, and how to return to it.
 fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = Text> {
-    // What people may do is no news: see `tanist people list`.
+    // Leave out the settings that give people their permissions. `tanist people list` shows those.
     let own = settings
         .iter()
         .filter(|(name, _)| PersonSetting::from_name(name).is_none());
@@ -706,7 +712,8 @@ fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
         .iter()
         .filter_map(|node| Some((node.id, node.policy.filter(|own| *own != view.policy)?)));
 
-    // A new release can have further settings, or other defaults.
+    // The policies can differ only because the nodes run different releases: a new release can have
+    // more settings, or other defaults.
     let programs: BTreeSet<_> = view
         .nodes
         .iter()
@@ -792,7 +799,8 @@ fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
 }
 
 fn observation_text(seen: ObservationView) -> String {
-    // The time that follows is not that of the lag.
+    // Separate the two facts with "and". Otherwise the duration in the text about reachability
+    // would read as the duration of the lag.
     let lag = if seen.metadata_lag.is_lagging() && !seen.reachability.is_unreachable() {
         "lagging, and "
     } else {
@@ -936,7 +944,8 @@ fn missing(view: &StatusView) -> Vec<String> {
     vec![join_commas(named.map(one))]
 }
 
-/// Returns whether the probe for these data is listed too. Its text names them, with the cause.
+/// Returns whether `view.missing` also lists the failed probe that should have read `data`. The
+/// text about that probe already names the missing data, and gives the cause.
 fn has_failed_probe(data: &MissingData, view: &StatusView) -> bool {
     view.missing.iter().any(|other| {
         matches!(

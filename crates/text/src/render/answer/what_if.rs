@@ -33,7 +33,8 @@ use crate::{Text, ToText, actions, text};
 /// A table in the terminal has at most this many rows. `-o json` has all of them.
 const ROWS_MAX: usize = 20;
 
-/// The steps are listed for this many brokers.
+/// Tanist's decisions are listed for at most this many brokers, or groups of brokers with the same
+/// decision.
 const DECISIONS_MAX: usize = 6;
 
 /// The column titles of the table that compares Tanist with Kafka alone.
@@ -163,7 +164,7 @@ pub fn fault_text(fault: BrokerFailure) -> &'static str {
     one
 }
 
-/// Returns the words for one broker or rack, and for several.
+/// Returns the verb phrase for a kind of failure, in the singular and in the plural.
 fn fault_verbs(fault: BrokerFailure) -> [&'static str; 2] {
     match fault {
         BrokerFailure::Crash => ["fails", "fail"],
@@ -260,7 +261,8 @@ fn coordinators_text(view: &WhatIfView) -> String {
     text
 }
 
-/// Returns `None` if no wait ends by itself.
+/// Says how long running applications would wait. Returns `None` if the forecast has no wait that
+/// ends by itself.
 fn applications_text(view: &WhatIfView) -> Option<String> {
     let wait = view.applications?.expected;
     let is_freed = wait.time()? < CLIENT_TIMEOUT && view.isolates_after.is_some();
@@ -296,7 +298,7 @@ fn controllers_text(view: &WhatIfView) -> Option<Text> {
             "Kafka's controllers run on these brokers, and lose their majority. Neither Kafka nor \
              Tanist can then elect a leader."
         ),
-        // `basis_warnings` says more.
+        // `basis_warnings` already warns that Tanist cannot read which controllers Kafka has.
         ControllersAfter::Unknown if view.basis.unknown.contains(&UnknownFact::Controllers) => {
             return None;
         }
@@ -395,7 +397,8 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     lines
 }
 
-/// Says when a failure of this kind goes differently.
+/// Returns a caveat for this kind of failure: what the forecast assumes, or when the real outcome
+/// would differ.
 fn about_fault(view: &WhatIfView) -> Option<Text> {
     let failed = &view.expected().failed;
     match view.fault {
@@ -423,7 +426,7 @@ fn about_fault(view: &WhatIfView) -> Option<Text> {
     }
 }
 
-/// Says how long clients wait, and who ends that.
+/// Says how long writes would wait, and whether Tanist or Kafka would end the wait.
 fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
     let others = match (
         view.with_tanist.stops_writes(),
@@ -469,7 +472,8 @@ fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
     })
 }
 
-/// Returns what makes a forecast better than the truth.
+/// Returns warnings about why the forecast may be too optimistic, such as facts that Tanist could
+/// not read.
 pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
     let unknown = basis.unknown.iter().map(|fact| match fact {
         UnknownFact::Metadata => {
@@ -602,11 +606,13 @@ pub fn stopped_rows(
         .collect()
 }
 
-/// Returns one line for each failed broker, its side effects, and the review.
+/// Says what Tanist would do about each failed broker, with the plan's side effects and the
+/// language model's review.
 pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
     let names = TopicNames::from_map(&view.topics);
     let mut lines = Vec::new();
-    // The brokers of a rack share a plan, or the reason why the guard holds theirs back.
+    // Give brokers one line together if they have the same plan, or the same reason for having none
+    // to run. This is usual when a whole rack fails.
     let groups = view.decisions.chunk_by(|one, next| {
         let has_own_plan = one.conclusion.reaction.has_plan_to_run()
             && one.conclusion.plan != next.conclusion.plan;

@@ -31,7 +31,8 @@ fn login_kind(kind: LoginKind) -> &'static str {
     }
 }
 
-/// Says how many requests a node has refused, with an example. A known person comes first.
+/// Says how many requests a node has refused, with an example. Prefers an example whose sender is
+/// known.
 pub(crate) fn refusals_summary(node: NodeId, refusals: &Refusals) -> String {
     let total = refusals.total();
     let start = format!("{node} refused {}", count_text(total, "request"));

@@ -161,7 +161,8 @@ pub fn csv_missing_rows(missing: &MissingAuditRecords) -> String {
         .collect()
 }
 
-/// Returns the CSV rows of one page of an export. The last page names the unknown times.
+/// Returns the CSV rows of one page of an export. The last page also gets a row for each period
+/// whose audit records are missing.
 pub fn csv_page(list: &RecordList) -> String {
     let mut rows = csv_rows(&list.entries);
     if list.next.is_none() {

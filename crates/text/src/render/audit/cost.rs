@@ -1,4 +1,5 @@
-//! Words what failures have cost clients.
+//! Texts about what failures have cost clients: how long writes stopped, and in how many
+//! partitions.
 
 use std::time::Duration;
 
@@ -43,8 +44,8 @@ pub fn kafka_alone_text(cost: Option<Cost>) -> String {
     }
 }
 
-/// Like [`kafka_alone_text`], but also says if the time is calculated. In a list, that would stand
-/// in each line.
+/// Like [`kafka_alone_text`], but adds "(calculated)" if the time was not measured. Lists use the
+/// short form, because the note would repeat in every row.
 pub(crate) fn kafka_alone_with_source(cost: Option<Cost>) -> String {
     let text = kafka_alone_text(cost);
     match cost.and_then(|cost| cost.kafka_alone) {
@@ -64,7 +65,8 @@ pub fn writes_text(writes: WriteStop) -> String {
     }
 }
 
-/// Fractions of a second would promise too much.
+/// Returns an estimated duration in whole seconds, and at least 1 s. Fractions would suggest a
+/// precision that the estimate lacks.
 fn rough_text(time: Duration) -> String {
     let rounded = time.saturating_add(Duration::from_millis(500)).as_secs();
     duration_text(Duration::from_secs(rounded.max(1)))
@@ -109,7 +111,8 @@ pub(crate) fn approval_text(approval: Duration) -> Option<String> {
     })
 }
 
-/// Returns clauses that say what the time includes, and what it leaves out.
+/// Returns clauses that explain the reported duration of an incident's write outage: which waits it
+/// includes, and which it leaves out.
 pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
     let Some(cost) = report.cost else {
         return Vec::new();
@@ -147,7 +150,8 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
     notes
 }
 
-/// A broker also stalls partitions that it only follows, so the two numbers often differ.
+/// Says how many partitions stalled, and how many the failed broker led. The two numbers often
+/// differ, because a broker also stalls partitions in which it is only a follower.
 fn stalled_text(report: &IncidentReport, stalled: u32) -> Option<String> {
     let stalled = match stalled {
         0 => return None,
@@ -188,7 +192,8 @@ fn connected_clients() -> String {
     )
 }
 
-/// Sums up several failures in sentences. Compares only those for which both times are known.
+/// Says how long writes stopped in several failures together. The comparison with Kafka alone
+/// covers only the failures for which both the real time and Kafka's time are known.
 pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
     let lacks_some = costs.iter().any(|cost| cost.writes == WriteStop::Unknown);
     let mut text = match total {
@@ -216,7 +221,8 @@ pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
 
     let (with, alone) = sums(costs, |cost| cost.kafka_alone?.time());
     if with != alone {
-        // The others may be those in which Tanist was slower.
+        // Say so if the comparison covers only some of the failures. Those that it leaves out may
+        // be the ones in which Tanist was slower than Kafka alone.
         let compared = costs
             .iter()
             .filter_map(|cost| cost.writes.definite().zip(cost.kafka_alone?.time()))
@@ -253,7 +259,8 @@ pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
     text
 }
 
-/// Adds up the real times and these other times, of the failures that have both.
+/// Returns two sums: how long writes really stopped, and the times that `other` returns for
+/// comparison. A failure is left out of both sums if either of its times is unknown.
 fn sums(costs: &[Cost], other: fn(&Cost) -> Option<Duration>) -> (Duration, Duration) {
     let pairs = costs
         .iter()

@@ -185,7 +185,8 @@ fn without_takeover(report: &IncidentReport, leaders: &Leaders, names: &TopicNam
     });
 
     if !successors.is_empty() {
-        // The plan belongs to another incident, whose audit records were not read.
+        // The plan of another incident has replaced this broker too. That incident's audit records
+        // were not read, so name only the new leaders, without their partitions.
         format!(
             "{} took over from {broker}.",
             sentences::few_brokers(&successors)
@@ -198,7 +199,8 @@ fn without_takeover(report: &IncidentReport, leaders: &Leaders, names: &TopicNam
             took_over(&by_others, names)
         )
     } else if report.kind == FindingKind::SlowFollower {
-        // The report counts only the leaders that the first finding concerned.
+        // Give no number of partitions. A slow follower's failover can replace several leaders, and
+        // the report counts only those of the first finding.
         "Tanist has confirmed no failover.".to_owned()
     } else if report.partitions_led == 0 {
         format!("{broker} led no partitions when Tanist saw the failure.")
@@ -266,7 +268,8 @@ fn downtime_text(summary: &IncidentSummary<'_>) -> String {
         return format!("{since}: {}.", writes_text(cost.writes));
     }
 
-    // The clients of a silent broker get a note of their own.
+    // Clients resume a moment after the writes work again. Do not say so if a silent broker has
+    // left clients waiting: a separate note covers that longer wait.
     let has_time = !matches!(cost.writes, WriteStop::Ongoing(_) | WriteStop::Unknown);
     let mut text = full_sentence(&writes_text(cost.writes));
     if has_time && !cost.left_clients_waiting {

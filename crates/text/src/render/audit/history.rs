@@ -88,7 +88,8 @@ pub(crate) fn summary(record: &AuditRecord, names: &TopicNames) -> Text {
         Body::IncidentOpened(finding) => sentences::finding(finding).into(),
         Body::FailedAgain(finding) => text!("once more: {}", sentences::finding(finding)),
         Body::IncidentReclassified { to, .. } => {
-            // The finding's number of partitions can be older than Tanist's own failover.
+            // Leave out how many partitions the broker leads. The finding may have counted them
+            // before Tanist's own failover.
             text!("new diagnosis: {}", sentences::diagnosis(to))
         }
         Body::Decided(decision) => decision_text(decision, names),
@@ -224,7 +225,8 @@ fn outcome_summary(outcome: &Outcome) -> Text {
         )
     });
 
-    // Tanist cannot see what `isolate.command` has done.
+    // Tanist cannot verify the effect of `isolate.command`. So the result of an isolation says only
+    // whether the command has succeeded.
     let has_failed = outcome
         .steps
         .iter()
@@ -282,7 +284,7 @@ pub(crate) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
 
 /// Says in one line what a record tells, for the log of a node.
 pub fn record_log_line(record: &AuditRecord) -> String {
-    // Collectors split long lines, which would part a record from its hash.
+    // Log collectors split long lines, which would separate an audit record from its hash.
     const CHARACTERS_MAX: usize = 2_000;
 
     let text = summary(record, &TopicNames::from_records([record])).plain();
@@ -293,7 +295,7 @@ pub fn record_log_line(record: &AuditRecord) -> String {
     line
 }
 
-/// Returns a complete record. Its JSON has the remaining numbers.
+/// Returns an audit record in detail. Some of its numbers appear only in the JSON output.
 pub(crate) fn record(entry: &AuditEntry, style: Style) -> Text {
     let names = if entry.topics.is_empty() {
         TopicNames::from_records([&entry.record])

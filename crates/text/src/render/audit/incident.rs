@@ -61,7 +61,7 @@ pub struct IncidentStory {
     /// The stages of the failover. Empty if there was none.
     pub stages: Vec<Stage>,
     pub votes: Vec<VoteText>,
-    /// By what the nodes have recognised a gray failure.
+    /// The evidence from which the nodes have recognised a gray failure. `None` for other failures.
     pub signs: Option<String>,
     pub plan: Option<PlanFacts>,
     /// The candidates for each group of partitions.
@@ -81,7 +81,7 @@ pub struct Stage {
     pub text: String,
 }
 
-/// Who has used the time before a stage.
+/// For whom a failover was waiting in the time before one of its stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitedFor {
     Tanist,
@@ -123,9 +123,11 @@ pub struct RecordText {
     pub details: String,
 }
 
-/// Tells an incident from its audit records, oldest first: its last failure, and all records.
-/// Returns `None` if they do not begin with an incident. `others` are further records from its
-/// time.
+/// Builds the story of an incident from `entries`, its audit records with the oldest first. The
+/// story describes the incident's last failure, and lists all of `entries`. `others` are audit
+/// records from the same period that do not belong to the incident.
+///
+/// Returns `None` if the first entry belongs to no incident.
 pub fn incident_story(
     entries: &[AuditEntry],
     others: &[AuditEntry],
@@ -149,7 +151,8 @@ pub fn incident_story(
 }
 
 impl IncidentStory {
-    /// Words a summary. `records` only give the names of the topics, and are not listed.
+    /// Builds the story from an incident's summary. `records` are used only to look up the names of
+    /// topics; the story's own list of audit records stays empty.
     pub fn new(
         summary: &IncidentSummary<'_>,
         records: &[IndexedRecord<'_>],
@@ -582,7 +585,8 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
 /// Answers "Records lost?" for each incident, in the words of `why`. Incidents without a known loss
 /// share a line if their answers differ only in the broker.
 fn losses(failures: &[IncidentReport]) -> Vec<String> {
-    // The newest failure of an incident has all its losses.
+    // Use only the newest failure of each incident: its report includes the losses of the earlier
+    // ones.
     let mut seen = BTreeSet::new();
     let mut groups: Vec<Vec<&IncidentReport>> = Vec::new();
     for one in failures.iter().filter(|failure| seen.insert(failure.id)) {
@@ -612,7 +616,8 @@ fn losses(failures: &[IncidentReport]) -> Vec<String> {
         lines.push(format!("Records lost in {ids}? {answer}"));
     }
 
-    // Recoveries and the alert about lost records belong to no single broker.
+    // A recovery or the alert about lost records is not tied to one broker, so several incidents
+    // can report the same loss. Warn the reader if that is possible.
     let with_shared_loss = groups
         .iter()
         .flatten()
@@ -624,7 +629,8 @@ fn losses(failures: &[IncidentReport]) -> Vec<String> {
     lines
 }
 
-/// Lists the paging alerts. They also show refused writes, and outages in which no broker failed.
+/// Lists the paging alerts of the period. Unlike the list of incidents, they also cover refused
+/// writes, and outages in which no broker failed.
 fn pages(view: &IncidentsView, style: Style) -> String {
     let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
     for page in &view.pages {
@@ -653,7 +659,8 @@ fn pages(view: &IncidentsView, style: Style) -> String {
     }
 }
 
-/// A paging alert without an end counts until the end of the period.
+/// Returns how long the problem of a paging alert lasted. If it has not ended, counts until the end
+/// of the report's period.
 fn page_time(page: &PageReport, view: &IncidentsView) -> Duration {
     let until = view.until_wall_ms.unwrap_or(u64::MAX).min(view.now_wall_ms);
     let end = page.ended_wall_ms.unwrap_or(until);
@@ -895,8 +902,8 @@ fn push_section(text: &mut String, title: &str, head: &[&str], rows: Vec<Vec<Str
     }
 }
 
-/// Cells contain words of a language model and names from the cluster. These must not become links,
-/// images or HTML where the report is pasted.
+/// Escapes a cell of a Markdown table. Cells contain words of a language model and names from the
+/// cluster, which must not become links, images or HTML where the report is pasted.
 fn markdown_cell(text: &str) -> String {
     let mut cell = String::new();
     for letter in text.chars() {

@@ -1,5 +1,5 @@
-//! Words who took over from a failed broker, why, and what that has cost producers with acks=1. The
-//! alert and `tanist why` share these sentences.
+//! Sentences that say which brokers took over from a failed one, why they were chosen, and which
+//! acks=1 records were lost. The alert and `tanist why` both use them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -23,7 +23,8 @@ pub(in crate::render) fn takeover_sentences(
         by_reason.entry(*reason).or_default().push((*id, *leader));
     }
 
-    // Different reasons can have the same words.
+    // Group the partitions again by the text of their reason, because different reasons can have
+    // the same text.
     let mut by_text: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (reason, taken) in by_reason {
         by_text

@@ -14,8 +14,8 @@ use crate::render::formatting::{TopicNames, precise_duration_text, utc_text};
 use crate::render::sentences;
 use crate::{Text, text};
 
-/// Returns the life of an incident line by line, or nothing if no record belongs to it. Renewed
-/// intents are left out, and so are alerts that keep their level.
+/// Returns the audit records of an incident as a timeline, or nothing if it has none. Leaves out
+/// the records that only extend an intent, or update an alert without changing its level.
 pub(crate) fn incident_timeline(
     incident: IncidentId,
     records: &[(RecordIndex, AuditRecord)],

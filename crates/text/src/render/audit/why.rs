@@ -254,8 +254,8 @@ fn explain_incident(
     own.for_each(|(index, _)| reply.cite(*index));
 }
 
-/// Says that an incident or a change is not told, if only its later records are there. They would
-/// give too short an outage, and too small a loss.
+/// Returns a notice that an incident or a change is left out, if its first audit records are
+/// missing. The later records alone would understate the outage and the loss.
 fn left_out(incident: IncidentId, records: &[(RecordIndex, AuditRecord)]) -> Option<Text> {
     let (index, first) = records
         .iter()
@@ -296,7 +296,8 @@ fn explain_broker(
     for incident in newest_first {
         match reply.detail {
             Detail::Full => explain_incident(*incident, records, present, reply),
-            // The first line names the cause and the time.
+            // For an older incident, show only the first line of its story, which has the cause and
+            // the time.
             Detail::Short => {
                 let (story, _) = story(*incident, records, present, reply.session_timeout);
                 left_out(*incident, records)

@@ -29,7 +29,8 @@ pub(crate) fn advice(view: &AdviceView, style: Style) -> Text {
         .iter()
         .any(|one| matches!(one.problem, Problem::DeadBroker { .. }));
     text += match (view.advice.is_empty(), &view.unchecked) {
-        // A drain can be what ends the outage.
+        // If there is an outage or something urgent, tell the reader to solve that first. The
+        // exception is a dead broker: the advice to drain it can be what ends the outage.
         (false, _) if !is_first && !has_dead_broker => {
             "When this is solved, these changes would help most:\n"
         }

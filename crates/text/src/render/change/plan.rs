@@ -60,7 +60,8 @@ pub(crate) fn difference(
         lines
             .iter()
             .filter(|line| !others.contains(line))
-            // The other lines of a recovery follow from its replicas.
+            // For a recovery, show only the differences in the ranking of its replicas. All its
+            // other lines follow from that ranking.
             .filter(|(kind, _)| !is_recovery || *kind == "ranking")
             .map(|(_, line)| (label, line.clone()))
             .collect()
@@ -141,8 +142,8 @@ fn undo_action(plan: &ChangePlan, id: Option<ChangeId>) -> Text {
     }
 }
 
-/// Says how to undo a change, and what that cannot restore. Without the action, says only the
-/// latter.
+/// Says how to undo a change, and what an undo cannot restore. `action` is the command for the
+/// undo. If it is `None`, the text only says what cannot be restored.
 fn undo_text(plan: &ChangePlan, action: Option<Text>) -> Option<Text> {
     match &plan.request {
         ChangeRequest::Return { .. } | ChangeRequest::TanistSetting { .. } => action,
@@ -165,7 +166,8 @@ pub(crate) fn labelled(rows: Vec<(&str, Text)>, style: Style) -> Text {
     for (label, line) in rows {
         let shown = if label == last { "" } else { label };
         last = label;
-        // The label must survive the line breaks, which join the words with one space.
+        // Wrap the line with spaces in place of the label, and insert the label afterwards. `wrap`
+        // joins words with a single space, so it would remove the padding after the label.
         let wrapped = wrap(&text!("          {}", line), style);
         text += &wrapped
             .map_start(|start| format!("  {shown:<8}{}", start.get(10..).unwrap_or_default()));

@@ -69,7 +69,7 @@ fn severity(loss: Loss) -> (u64, bool) {
     (loss.known_records(), loss != Loss::Nothing)
 }
 
-/// Returns the words after "loses".
+/// Returns a loss as the object of "loses", such as "nothing" or "at least 3 records".
 fn loss_text(loss: Loss) -> String {
     match loss {
         Loss::Nothing => "nothing".to_owned(),
@@ -131,7 +131,9 @@ fn loss_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     lines
 }
 
-/// Names the way that needs no recovery, and the mistake that loses everything.
+/// Advises starting the missing brokers with their old disks, which can make the recovery
+/// unnecessary. Also warns not to replace disks before the recovery: Kafka can elect an empty
+/// replica, which erases all others.
 fn start_first(all: &[&PartitionRecovery]) -> Text {
     let mut awaited: BTreeSet<BrokerId> = BTreeSet::new();
     let mut stopped: BTreeSet<BrokerId> = BTreeSet::new();
@@ -253,7 +255,8 @@ fn has_enough_replicas(recovery: &PartitionRecovery, metadata: &ClusterMetadata)
     Some(recovery.survivors().count() >= needed)
 }
 
-/// Says what elections that Kafka has confirmed have done and lost.
+/// Says which brokers a recovery has elected, and how many records that has lost. It covers only
+/// the elections that Kafka has confirmed.
 pub(crate) fn elected_text(recovery: &RecoveryLoss) -> String {
     let loss = match recovery.loss {
         Loss::Nothing => "no known acks=all record".to_owned(),
@@ -267,7 +270,8 @@ pub(crate) fn elected_text(recovery: &RecoveryLoss) -> String {
     )
 }
 
-/// Returns the brokers whose replicas are unknown for this reason, each with its partitions.
+/// Returns the brokers whose replicas a recovery could not compare because of `reason`. Each broker
+/// comes with a text that names the affected partitions.
 fn missing_replicas(
     all: &[&PartitionRecovery],
     names: &TopicNames,
@@ -356,7 +360,8 @@ fn replica_text(replica: &SurvivingReplica) -> String {
     )
 }
 
-/// Returns `None` if no partition has a second replica that runs.
+/// Warns how many records are lost if the best replica fails just before the election, and Kafka
+/// elects the next one. Returns `None` if no partition has a second replica that may be running.
 fn next_replica_warning(all: &[&PartitionRecovery]) -> Option<Text> {
     let mut losses = Vec::new();
     for recovery in all {

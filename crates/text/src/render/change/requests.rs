@@ -54,7 +54,8 @@ fn partitions_effect(
     })
 }
 
-/// Returns `None` if the partitions differ in their number of replicas.
+/// Says how a request changes a topic's number of replicas: "2 to 3 replicas". Returns `None` if
+/// the topic is unknown, or if its partitions have different numbers of replicas.
 fn replicas_effect(topic: &TopicName, count: u16, metadata: &ClusterMetadata) -> Option<String> {
     let mut counts = replica_counts(topic, metadata)?;
     counts.dedup();
@@ -168,7 +169,8 @@ fn sentence(request: &ChangeRequest) -> String {
             };
             format!("create the {profile}topic {topic} with {partitions} partitions")
         }
-        // The chat cannot choose brokers for single partitions.
+        // Only count the partitions. The chat has no sentence that assigns brokers to single
+        // partitions.
         ChangeRequest::Reassign { replicas } => {
             let partitions: usize = replicas.values().map(BTreeMap::len).sum();
             format!(

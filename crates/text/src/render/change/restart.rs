@@ -17,7 +17,8 @@ use crate::render::formatting::{
 };
 use crate::{Text, actions, text};
 
-/// The nodes do not know the command.
+/// How to resume a rolling restart. `COMMAND` stays a placeholder, because the nodes do not know
+/// the operator's command that restarts a process.
 const RESUME: &str = "tanist restart resume --command COMMAND";
 
 pub(crate) fn restart(view: &RestartView, style: Style) -> Text {

@@ -172,7 +172,8 @@ pub(crate) fn change(view: &ChangeView, style: Style) -> Text {
     text
 }
 
-/// Says that a change is the new plan of `old`. Only added partitions can keep its approval.
+/// Says that a change replaces `old`, whose plan was out of date. The approval of `old` can carry
+/// over only to a change that adds partitions.
 pub(crate) fn replacement_text(old: ChangeId, plan: &ChangePlan, approvals_needed: u8) -> String {
     let kept = if approvals_needed == 0 && plan.partition_total().is_some() {
         ", and keeps its approval"
@@ -348,7 +349,8 @@ fn awaited_approval(change: &ChangeSummary, doubt: Option<HoldReason>) -> Text {
 /// Returns why a change has ended too early.
 pub(crate) fn why_stopped(status: &ChangeStatus) -> Text {
     match status {
-        // The refusal would advise a new request, but Tanist may have made a new plan itself.
+        // Do not use the usual text of this refusal. It advises a new request, but Tanist may
+        // already have made a new plan by itself.
         ChangeStatus::OutOfDate {
             why: ChangeRefusal::ClusterChanged,
         } => "The cluster has changed meanwhile.".into(),

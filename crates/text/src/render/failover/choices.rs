@@ -25,7 +25,8 @@ pub(crate) const SUMMARY_LINES_MAX: usize = 8;
 pub struct ChoicesText {
     /// One row for each broker, beginning with the one that gets the most partitions.
     pub rows: Vec<(BrokerId, [String; 4])>,
-    /// What decided, what that cost, and whether the lags are old.
+    /// Sentences that say why the new leaders won, which records that gives up, and whether the
+    /// choice used old log end offsets.
     pub sentences: Vec<String>,
     /// The lowest and the highest score of each eligible broker.
     scores: BTreeMap<BrokerId, (u32, u32)>,
@@ -181,8 +182,9 @@ fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> 
     Some([rack, lag, leaders, result])
 }
 
-/// Returns one sentence for all partitions that get the same leader for the same reason. The table
-/// is enough for those in which only the load has decided.
+/// Says why the new leaders won. Partitions with the same leader and the same reason share a
+/// sentence. If only the brokers' load has decided, there is no sentence, because the table of
+/// candidates shows that.
 fn reasons(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
     let mut by_reason: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
     let all = Reasons::new(choices);
@@ -211,7 +213,8 @@ fn reasons(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
         .collect()
 }
 
-/// Says which records the choices give up, and which of them rest on old log end offsets.
+/// Says how many records are lost because a chosen leader lacks them, although another follower had
+/// them. Also names the partitions whose leader was chosen with old log end offsets.
 pub(crate) fn lag_notes(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
     let mut records_given_up = 0_u64;
     let mut costly = Vec::new();
@@ -298,7 +301,7 @@ pub(crate) fn passed_over_text(choice: &LeaderChoice, broker: BrokerId) -> Strin
     }
 }
 
-/// Returns a statement about the loser, without its subject.
+/// Says why a candidate was not chosen, as a clause that follows the broker's name.
 fn drawback_text(drawback: Drawback) -> String {
     let text = match drawback {
         Drawback::Behind(Some(lag)) => {

@@ -14,7 +14,8 @@ use tanist_model::settings::changeable::FAST_FAILOVER;
 use crate::render::formatting::{count_text, join_and, join_commas};
 use crate::{Text, actions, text};
 
-/// What it is, what it gains, and what can go wrong. The README says the same.
+/// Explains what a fast failover is, what it gains, and what can go wrong. The README has the same
+/// explanation.
 pub(crate) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs. \
     Writes with acks=all then continue at once, instead of waiting 9 s or more for Kafka. It has \
     two risks. First, Kafka does not document the request: other forms of it have halted \
@@ -29,7 +30,7 @@ pub(crate) fn switch_off() -> Text {
     )
 }
 
-/// Completes "..., because".
+/// Says why a partition gets no fast failover, as a clause that follows "because".
 pub(crate) fn reason(why: NoFastFailover) -> &'static str {
     match why {
         NoFastFailover::SwitchedOff => "act.fast_failover is \"never\"",
@@ -86,7 +87,8 @@ pub fn left_in_isr(left: &[LeftInIsr]) -> String {
     clauses.join("; ")
 }
 
-/// Says what the setting means on those of these releases that the project has not tested.
+/// Warns that fast failovers are not tested on some of `releases`, and says whether Tanist uses
+/// them there under `setting`. Returns `None` if all are tested, or if the setting is `never`.
 pub(crate) fn untested_releases(
     releases: &BTreeSet<KafkaRelease>,
     setting: FastFailover,
@@ -146,7 +148,9 @@ pub(crate) fn consequences(incident: &IncidentView) -> Vec<String> {
     clauses
 }
 
-/// Says why partitions can still lose a replica. `held_by` may hold the request.
+/// Says why partitions can still lose a replica after a fast failover. `held_by` are the brokers
+/// that may still forward the failover's request to Kafka's controllers. It is empty if Kafka has
+/// responded, but may have begun to remove replicas.
 pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
     let partitions = count_text(partitions, "partition");
     match held_by.first() {

@@ -80,7 +80,8 @@ pub fn change_description(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<
         topics,
     } = Receivers::of(plan, metadata);
 
-    // The leaders follow below, with their racks. `change_figures` has the rest.
+    // Leave out three kinds of lines, except for a recovery. The new leaders are added below with
+    // their racks, and `change_figures` gives the costs and the safety.
     let facts = plan_lines(plan, None, metadata)
         .into_iter()
         .filter(|(label, _)| {

@@ -6,7 +6,8 @@ use tanist_model::failover::review::{
 
 use super::house_rules::weekday_and_time;
 
-/// Returns the system message. There are only two, so that servers can cache them.
+/// Returns the system message for the language model. It has only two variants, with and without
+/// house rules, so that the model's server can cache it.
 pub fn system_message(brief: &ReviewBrief) -> &'static str {
     if brief.rule_check.is_some() {
         concat!(
@@ -79,9 +80,11 @@ fn effect_of_doubt(brief: &ReviewBrief) -> &'static str {
     }
 }
 
-/// Words and names of people are written as JSON strings, so that they cannot end their quotation.
-/// A model may follow them all the same. It can then miss a rule or delay a plan, but not allow one
-/// that the guard refuses.
+/// Returns the part of the prompt with the house rules, the plan's details and the person's reason.
+///
+/// Texts and names that people have chosen are written as JSON strings, so that they cannot break
+/// out of their quotes. The model may still obey an instruction in them. It can then miss a rule or
+/// delay a plan, but it cannot allow a plan that the guard holds back.
 fn rule_check_lines(check: &RuleCheck) -> Vec<String> {
     let mut lines = vec!["House rules:".to_owned()];
     for (id, rule) in check.demands() {

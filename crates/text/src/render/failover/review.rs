@@ -69,9 +69,11 @@ pub fn review_lines(review: &Review) -> Vec<String> {
     lines
 }
 
-/// Says what follows from a doubt. People also read this long after the review.
+/// Says what the language model's doubt means for the plan. The sentence must still be true when
+/// people read it long after the review.
 fn consequence(review: &Review) -> &'static str {
-    // Such a doubt does not count for the failback, which gets its own check of the rules.
+    // If a failover breaks a house rule, that does not make its failback wait for an approval. The
+    // failback is checked against the rules separately.
     let failover_breaks_rule =
         review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
 
@@ -81,7 +83,8 @@ fn consequence(review: &Review) -> &'static str {
             "This holds nothing back, because llm.doubts is \"advise\"."
         }
         PlanStage::CanWait | PlanStage::AwaitsApproval => "The plan runs only with your approval.",
-        // The answer can arrive after the wait has ended.
+        // A failover waits only briefly for the model, so it may have begun before the review
+        // arrived.
         PlanStage::FailoverWaits if failover_breaks_rule => {
             "The failover needs your approval, unless it has begun."
         }
@@ -89,7 +92,8 @@ fn consequence(review: &Review) -> &'static str {
             "The failover needs your approval, unless it has begun. The failback needs it too."
         }
         PlanStage::HasRun if failover_breaks_rule => "The failover stays.",
-        // The audit record does not say whether the plan was a failover, an undo or an isolation.
+        // Say "Nothing is undone" and not "The failover stays". The audit record does not show
+        // whether the plan was a failover, an undo or an isolation.
         PlanStage::HasRun => "Nothing is undone, but a failback needs your approval.",
     }
 }
@@ -120,7 +124,8 @@ fn numbers(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns the prompt of a review. The audit record has the question, but not the instructions.
+/// Returns the prompt of a review. The question comes from the audit record. The instructions are
+/// not stored there, so they are those of the running version of Tanist.
 pub(crate) fn question_lines(review: &Review) -> Vec<String> {
     let took = precise_duration_text(Duration::from_millis(review.latency_ms.into()));
     let mut lines: Vec<String> = cited_facts(review)

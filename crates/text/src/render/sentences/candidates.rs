@@ -9,7 +9,8 @@ use crate::render::formatting::{TopicNames, count_text, escape, join_and};
 /// Tanist's failovers elect only replicas that have all acknowledged acks=all records.
 pub(in crate::render) const NO_ACKS_ALL_LOSS: &str = "acks=all: none in this failover.";
 
-/// No broker can tell how far the log of a dead leader went.
+/// Says that an unknown number of acks=1 records may be lost. The other brokers cannot tell the log
+/// end offset of a dead leader.
 pub(in crate::render) fn unknown_acks_one_loss(broker: impl std::fmt::Display) -> String {
     format!("acks=1: any that only {broker} had; the exact number is not known.")
 }
@@ -28,7 +29,8 @@ pub(in crate::render) fn few_brokers<'a>(
     }
 }
 
-/// Says what elections have cost. Has no final full stop.
+/// Says how many records the election of other leaders has deleted, and in which partitions. Has no
+/// final full stop.
 pub(in crate::render) fn deleted_records(loss: &RecordsAtRisk, names: &TopicNames) -> String {
     let amount = match loss.records {
         Some(records) => format!("at least {}", count_text(records, "record")),

@@ -15,7 +15,7 @@ pub fn problem(kind: FindingKind, broker: BrokerId) -> String {
     kind.problem(&broker.to_string())
 }
 
-/// The same about a broker that works again.
+/// Says in the past tense what was wrong with a broker that works again: "b1 crashed".
 pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
     match kind {
         FindingKind::BrokerRecovering => format!("{broker} started again"),
@@ -150,7 +150,7 @@ pub(in crate::render) fn gray_vote(seen: GrayFailure) -> String {
     )
 }
 
-/// Says by what Tanist has recognised a gray failure.
+/// Names the evidence from which Tanist has recognised a gray failure.
 pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
     let is_certain = finding
         .votes

@@ -23,8 +23,9 @@ use crate::render::formatting::{
 use crate::render::kafka::probe_errors::CLOSED_EARLY_REMEDY;
 use crate::{Text, actions, text};
 
-/// In mode `auto`, Tanist would also act without asking, which a person who only wants a change
-/// does not expect.
+/// Says that Tanist only observes, and offers to switch to mode `approve`. It does not offer
+/// `auto`: a person who only wants one change would not expect Tanist to start acting without
+/// asking.
 pub fn observe_only() -> Text {
     text!(
         "Tanist only observes. To let it carry out what you approve: {}",
@@ -35,8 +36,8 @@ pub fn observe_only() -> Text {
 pub(in crate::render) const SINGLE_NODE: &str = "A single node only observes. To act, Tanist needs three \
     nodes, because two must see a failure (docs/guides/install.md).";
 
-/// Returns a sentence for each objection. Those about a broker that cannot lead become one,
-/// however many partitions it has.
+/// Returns a sentence for each of the guard's objections. If a broker is not in sync for several
+/// partitions that it should lead, these objections share one sentence.
 pub(in crate::render) fn objections<'a>(
     all: impl IntoIterator<Item = &'a Objection>,
     names: &TopicNames,
@@ -219,7 +220,8 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
                 "the process of {broker} has ended, and the command could end the one that starts"
             )
         }
-        // The ID does not show whether it belongs to an incident or to a change.
+        // Do not name the running plan's owner. Its ID does not show whether to write `inc-17` or
+        // `chg-17`.
         Objection::PlanInFlight(_) => "another plan is still running".to_owned(),
         Objection::ClusterStateChanged => {
             "the cluster has changed since the plan was made".to_owned()
@@ -330,8 +332,9 @@ fn nothing_to_do(kind: FindingKind) -> Text {
             )
         }
         kind if kind.is_gray() => "too few nodes see signs of the failure now".into(),
-        // The finding stays until the broker is healthy, but Tanist only acts while the broker is
-        // unreachable. Votes can also end without a response from the broker.
+        // The finding stays until the broker is healthy, but Tanist acts only while the nodes vote
+        // that it is unreachable. Do not say that the broker responds again: the nodes can also
+        // stop voting without a response from it.
         _ => "the failure is no longer confirmed, and Tanist waits until the broker is healthy"
             .into(),
     }
@@ -374,7 +377,8 @@ pub(in crate::render) fn brokers_too_slow() -> String {
     )
 }
 
-/// What becomes of a number of unreplicated records while its plan waits.
+/// Warns that a plan's count of missing records can grow while the plan waits for an approval. The
+/// subject of the sentence comes before these words.
 pub(in crate::render) const MISSING_RECORDS_GROW: &str =
     "grows while producers write more than the followers replicate";
 

@@ -18,7 +18,8 @@ pub(in crate::render) fn step_status(status: &StepStatus, names: &TopicNames) ->
             for (why, set) in refused {
                 let reason = refusal(*why);
                 text.push_str(&if set.is_empty() {
-                    // Settings belong to topics and brokers.
+                    // There are no partitions to name if the step changes settings, which belong to
+                    // topics or brokers.
                     format!("; refused in part: {reason}")
                 } else {
                     format!("; not done for {}: {reason}", names.partitions(set))

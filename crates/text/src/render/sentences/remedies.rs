@@ -109,7 +109,9 @@ pub(in crate::render) fn repair_or_recover(fenced: &BTreeSet<BrokerId>) -> Text 
     )
 }
 
-/// Like [`start_or_recover`], if those of the awaited brokers that are in `fenced` still run.
+/// Like [`start_or_recover`], but some of the `awaited` brokers may be in `fenced`: they still run,
+/// although Kafka has fenced them. For those, the advice is to repair their link to the
+/// controllers.
 pub(in crate::render) fn bring_back_or_recover(
     awaited: &BTreeSet<BrokerId>,
     hung: &BTreeSet<BrokerId>,

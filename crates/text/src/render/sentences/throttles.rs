@@ -41,8 +41,9 @@ pub(in crate::render) fn election_under_throttle(throttle: &TightThrottle) -> St
     )
 }
 
-/// Says how to lift the throttle of these topics, and ends with the command. That changes the
-/// topics and not the rates, because a failed broker may neither accept nor report a new rate.
+/// Says how to lift the replication throttle of these topics, and ends with the command. The
+/// command changes the settings of the topics, not the throttle rates of the brokers, because a
+/// failed broker may neither accept nor report a new rate.
 pub(in crate::render) fn lift_throttle(topics: &BTreeSet<String>) -> Text {
     let named: Vec<&str> = topics
         .iter()

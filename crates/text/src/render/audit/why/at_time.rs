@@ -65,7 +65,8 @@ pub(super) fn explain(
     for (incident, decided) in &then.incidents {
         explain_decision(*incident, *decided, &minute, &then.names, reply);
 
-        // The broker can have failed again since that decision.
+        // Describe the failure that the decision was about. It need not be the incident's newest
+        // one, because the broker can have failed again since.
         let mut failures = summarize(
             *incident,
             &until,
@@ -109,7 +110,8 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, AuditRecord)], reply: &mut E
         .iter()
         .filter(|(_, record)| (at..at.saturating_add(MINUTE_MS)).contains(&record.wall_ms));
     for (index, record) in minute {
-        // The most urgent text is the one that people have received.
+        // If an alert has several versions in this minute, keep the most urgent one. That is the
+        // one that people have received.
         if let Some(alert) = urgent(record)
             && sent
                 .get(&alert.key)
@@ -134,7 +136,8 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, AuditRecord)], reply: &mut E
             format!("over since {} UTC", utc_text(end.wall_ms))
         });
 
-        // The record may only update an alert that people have received before.
+        // Find out when the alert was first sent at this level. The audit record in this minute may
+        // only be an update of an alert that people had received before.
         let earlier = records.iter().rev().filter(|(earlier, _)| *earlier < index);
         let versions = earlier.filter_map(|(_, record)| match &record.body {
             Body::Alert { alert: old } if old.key == alert.key => {
@@ -210,8 +213,9 @@ fn apply_record<'a>(
                 .incident
                 .and_then(|incident| then.incidents.get_mut(&incident))
             {
-                // After a plan, Tanist often finds nothing more to do. The plan is the better
-                // answer.
+                // A later decision replaces an earlier one, except that a plan sent in this minute
+                // is replaced only by another plan. After a plan, Tanist often decides that nothing
+                // is left to do, which would hide that it has acted.
                 let has_acted = decided
                     .is_some_and(|(_, earlier)| at <= earlier.wall_ms && is_plan_sent(earlier));
                 if !has_acted || is_plan_sent(record) {
@@ -346,8 +350,8 @@ fn explain_other_records(
     }
 }
 
-/// Adds repeated reasons for doing nothing that were recorded later but already applied at the
-/// time.
+/// Adds reasons why Tanist did nothing at `at` that only later audit records show. When a reason
+/// repeats, Tanist writes one `InactionRepeated` record at the end of the period that it covers.
 fn explain_still_held(
     at: u64,
     records: &[(RecordIndex, AuditRecord)],

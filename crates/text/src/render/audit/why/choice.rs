@@ -61,7 +61,8 @@ pub(super) fn explain(
     {
         recovery.explain(asked, records, reply);
 
-        // The question may be about a broker that has led before the recovery.
+        // The recovery is the whole answer, unless the question asks why a certain broker was
+        // chosen. That broker may have led before the recovery, so explain that decision too.
         let names_a_leader = question.broker.is_some() && question.negated == Negated::No;
         if newest.is_none() || !names_a_leader {
             return;

@@ -97,8 +97,8 @@ impl RecordedRecovery<'_> {
     }
 }
 
-/// Begins an answer with what to do about a partition without a leader. The audit log does not show
-/// that Kafka has removed a leader.
+/// Begins an answer by saying that a partition has no leader, and what to do. This fact comes from
+/// Kafka's metadata, because the audit log does not record that a partition has lost its leader.
 pub fn add_missing_leader(explanation: &mut Explanation, partition: &NamedPartition) {
     let first = text!(
         "{} has no leader, according to the last metadata from Kafka. Start its brokers with the \

@@ -27,8 +27,8 @@ use crate::render::formatting::{
 use crate::render::sentences;
 use crate::{Text, actions, text};
 
-/// Returns the story of an incident or a change, or nothing if no audit record belongs to it. The
-/// first line is enough for a list. The story of an incident comes with its facts.
+/// Returns the story of an incident or a change as lines, or no lines if no audit record belongs to
+/// it. The first line can stand alone in a list. For an incident, also returns its facts as data.
 pub(super) fn story(
     id: IncidentId,
     records: &[(RecordIndex, AuditRecord)],
@@ -76,7 +76,7 @@ fn time(wall_ms: u64) -> String {
     format!("{} UTC", utc_seconds(wall_ms))
 }
 
-/// `end` is the last status of a change, with its time.
+/// Says how a change has ended. `end` is its last status, with the time.
 fn change_ending(end: Option<(u64, &ChangeStatus)>) -> Text {
     match end {
         Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
@@ -186,7 +186,8 @@ fn change_story(
             _ => {}
         }
 
-        // Such a change is done with its last approval, and gets no audit record about that.
+        // A change that sends nothing to Kafka is done as soon as it has its last approval. No
+        // separate audit record says so.
         if end.is_none() && !plan.needs_kafka() && approved.len() >= needed {
             end = Some((record.wall_ms, &ChangeStatus::Done));
         }
@@ -267,7 +268,8 @@ fn incident_story(
             actions::command(format!("tanist audit show {}", index.0))
         ));
 
-        // The first doubt stands beside the headline already.
+        // Leave out the language model's first doubt, because it is already shown beside the
+        // headline.
         let mut said = review_lines(review);
         said.retain(|line| Some(line) != answers.doubt.as_ref());
         lines.extend(said.iter().map(|line| text!("    {line}")));

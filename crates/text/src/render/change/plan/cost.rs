@@ -111,7 +111,8 @@ fn retention_text(forecast: &RetentionForecast) -> String {
     )
 }
 
-/// Describes only the disks, because their sizes say nothing about the records in tiered storage.
+/// Says how much disk space a change frees in a topic with tiered storage. It does not say how many
+/// records are deleted, because the sizes on the disks say nothing about those in tiered storage.
 fn freed_space_text(freed_bytes_max: u64, bytes_now: u64) -> String {
     let freed = match freed_bytes_max {
         0 => "no space".to_owned(),

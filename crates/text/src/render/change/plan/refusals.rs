@@ -41,7 +41,8 @@ pub(crate) fn refusal_text(refusal: &ChangeRefusal) -> Text {
     text
 }
 
-/// Says what is left of a change. Tanist may have made a new plan, so this gives no advice.
+/// Says which part of a change was not carried out. Gives no advice, because Tanist may already
+/// have made a new plan for that part.
 fn remainder_text(remainder: &Remainder) -> Text {
     match remainder {
         Remainder::Leaders {

@@ -227,7 +227,8 @@ fn topic_name(names: &ClusterMetadata, topic: TopicId) -> String {
         .map_or_else(|| topic.to_string(), |topic| escape(&topic.name))
 }
 
-/// Returns `None` for throttles, which the costs contain.
+/// Describes the change of one setting, with its old and new value. Returns `None` for replication
+/// throttles, because the lines about the plan's costs show those.
 fn setting_change(
     change: &SettingChange,
     plan: &ChangePlan,
