@@ -1,7 +1,8 @@
 //! Check S17: compares what Tanist says that a failure has cost with what the simulator measures.
 //!
-//! Faults overlap, so a refusal counts only if it certainly belongs to the failure: the faulty
-//! broker led the partition, or it had a replica and nothing else in Kafka had a fault.
+//! Faults overlap, so a time of refused writes is charged to a failure only if it certainly belongs
+//! to it: the faulty broker led the partition, or it had a replica and nothing else in Kafka had a
+//! fault.
 
 use std::time::Duration;
 
@@ -19,12 +20,16 @@ use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::outlook::Outage;
 use tanist_model::failover::ruling::Objection;
 
-/// Smaller errors are not clear. A follower can wait a second before it fetches from a new leader,
-/// and Kafka's sessions begin with a heartbeat, every 2 s. Tanist reads log end offsets only every
-/// 5 s, unless they look suspicious. This limit makes no allowance for that.
+/// By how much a duration that Tanist reports may differ from the true one before the check fails.
+/// A follower can wait a second before it fetches from a new leader, and a broker's session counts
+/// from its last heartbeat, which comes every 2 s.
+///
+/// This limit does not allow for Tanist reading log end offsets only every 5 s while they look
+/// normal.
 const CLEAR_ERROR: Duration = Duration::from_secs(2);
 
-/// How long after the end of a plain outage Tanist must know its length.
+/// Tanist must know the length of an outage this long after its end, if only one broker of a
+/// healthy cluster had stopped.
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// The failures that Tanist has recorded, oldest first.
@@ -45,12 +50,14 @@ struct RecordedOutage {
     until: Option<Timestamp>,
 }
 
-/// What the fault matrix needs beside the sums of a run. Times are milliseconds since its start.
+/// The details of a run that the fault matrix needs in addition to its totals. Times are
+/// milliseconds since the start of the run.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RunDetails {
     /// From when until when any partition refused writes.
     pub true_outages: Vec<[u64; 2]>,
-    /// The same according to Tanist's audit records. These can overlap.
+    /// From when until when writes were refused, according to Tanist's audit records. These spans
+    /// can overlap.
     pub recorded_outages: Vec<[u64; 2]>,
     /// For each partition that refuses writes at the end: since when, and its ISR of that time.
     pub still_out: Vec<(u64, Vec<BrokerId>)>,
@@ -63,17 +70,18 @@ pub struct RunDetails {
 struct Claim {
     incident: IncidentId,
     broker: BrokerId,
-    /// Earlier refusals belong to the broker's previous failure.
+    /// Writes that were refused before this time belong to the broker's previous failure.
     not_before: Timestamp,
     opened_at: Timestamp,
-    /// Of the newest audit record that judges the broker.
+    /// The time of the newest audit record about this failure, not counting alerts and reviews.
     updated_at: Timestamp,
     meter: CostMeter,
-    /// Whether a decision has met a throttle or a reassignment. Writes can then wait for seconds
-    /// after the election, which Tanist cannot see, so it owes no definite figure.
+    /// Whether a topic was throttled or a reassignment ran at one of the decisions. Writes can then
+    /// wait for seconds after the election. Tanist cannot see that, so it need not report a
+    /// definite length of the outage.
     may_be_throttled: bool,
 
-    /// For the message of a violation.
+    /// The time and kind of each audit record about this failure, for the message of a violation.
     records: Vec<(Timestamp, &'static str)>,
 }
 
@@ -206,7 +214,8 @@ impl Claims {
             .any(|one| one.comparable(real).is_some())
     }
 
-    /// Describes the first claim that makes Kafka alone look worse than it is.
+    /// Describes the first failure for which Tanist overstates how long the outage would have
+    /// lasted with Kafka alone. `alone` has the refused writes of the run without Tanist.
     pub(crate) fn wrong_gain(&self, real: Reality<'_>, alone: &Refusals) -> Option<String> {
         self.failures
             .iter()
@@ -219,7 +228,9 @@ impl RecordedOutage {
         let until = self.until?;
         let claimed = until.since(self.from);
 
-        // An audit record can be committed late, and leaves out the time without a trio leader.
+        // After a fault of the trio, the recorded start of the outage is unreliable: an audit
+        // record can be committed late, and leaves out the time without a trio leader. So count all
+        // earlier outages too.
         let is_trio_disturbed = real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) > self.from;
         let earliest = if is_trio_disturbed {
             Timestamp(0)
@@ -241,12 +252,13 @@ impl RecordedOutage {
     }
 }
 
-/// Returns by how much a figure with "about" or "at least" may be wrong.
+/// Returns by how much a duration may be wrong if Tanist reports it with "about" or "at least".
 fn rough_error(truth: Duration) -> Duration {
     (truth / 10).max(LOG_END_OFFSET_INTERVAL + CLEAR_ERROR)
 }
 
-/// Returns whether a broker had a fault in this time that only Tanist's connections met.
+/// Returns whether, between `from` and `until`, a broker was cut off from a Tanist node but not
+/// from clients. Tanist can then see an outage that clients do not have.
 fn is_misled(real: Reality<'_>, from: Timestamp, until: Timestamp) -> bool {
     real.faults.of_brokers.iter().any(|fault| {
         let (FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _)) = fault.kind
@@ -261,7 +273,8 @@ fn is_misled(real: Reality<'_>, from: Timestamp, until: Timestamp) -> bool {
 impl Claim {
     /// Returns the broker's newest fault at the time when Tanist found the failure.
     fn fault<'a>(&self, real: Reality<'a>) -> Option<&'a BrokerFault> {
-        // A fault that begins with the audit record of the finding has not caused it.
+        // A fault that begins at the same instant as the finding's audit record cannot have caused
+        // the finding.
         real.faults
             .recent(self.broker, self.opened_at, AFTEREFFECTS_MAX)
             .filter(|fault| fault.began_at < self.opened_at)
@@ -313,7 +326,8 @@ impl Claim {
             let from = refusal.from.max(start);
             let until = refusal.until.unwrap_or(end).min(end);
 
-            // Tanist can only report what had begun before its newest audit record.
+            // Skip a refusal of writes that began after Tanist's newest audit record, unless it
+            // continues a counted one. Tanist cannot have reported it.
             let continues = counted_until == Some(from);
             if until <= from || refusal.is_throttled || (from > self.updated_at && !continues) {
                 continue;
@@ -335,7 +349,8 @@ impl Claim {
         total
     }
 
-    /// Returns whether one broker of a healthy cluster has stopped, and writes work without it.
+    /// Returns whether this is a simple failure, for which Tanist must report a definite outage:
+    /// one broker of a healthy cluster was killed or hangs, and writes work again without it.
     fn is_plain(&self, real: Reality<'_>, fault: &BrokerFault) -> bool {
         let is_over = |refusal: &Refusal| {
             refusal
@@ -343,7 +358,8 @@ impl Claim {
                 .is_some_and(|until| self.opened_at < until && until.plus(KNOWN_AFTER) < real.now)
         };
 
-        // Tanist's outage also lasts while an idle partition is out, such as one with one replica.
+        // All partitions must work again, even idle ones, such as one with a single replica. Tanist
+        // counts the outage as ongoing until they do.
         let mut outages = real.meter.outages(real.now);
         let do_all_serve = outages.all(|(_, until)| until.plus(KNOWN_AFTER) < real.now);
 
@@ -357,7 +373,8 @@ impl Claim {
             && real.refusals.values().flatten().all(is_over)
     }
 
-    /// Returns the fault and the cost, if Tanist claims a gain and no other fault has interfered.
+    /// Returns the fault and its reported cost, if Tanist claims to have been faster than Kafka
+    /// alone and no other fault has interfered.
     fn comparable<'a>(&self, real: Reality<'a>) -> Option<(&'a BrokerFault, Cost)> {
         let fault = self.fault(real)?;
         let cost = self.meter.cost(real.session_timeout)?;
@@ -380,13 +397,14 @@ impl Claim {
     fn wrong_gain(&self, real: Reality<'_>, alone: &Refusals) -> Option<String> {
         let (fault, cost) = self.comparable(real)?;
 
-        // The refusals of a deleted partition end too, but it has not worked again.
+        // Leave out deleted partitions. They stop refusing writes, but not because they work again.
         let truth = real.kafka.truth();
         let existing = alone
             .iter()
             .filter(|(id, _)| truth.replicas(**id).is_some());
 
-        // After earlier faults, the broker may lead nothing in the other run.
+        // Find when each partition that the broker led worked again in the run without Tanist.
+        // After earlier faults, the broker may lead none in that run.
         let ends = existing.filter_map(|(id, refusals)| {
             let first = refusals.iter().position(|refusal| {
                 refusal.leader == Some(self.broker)
@@ -472,7 +490,8 @@ fn end_text(end: Option<Timestamp>) -> String {
     })
 }
 
-/// Returns whether no other fault of a broker or a controller can have had effects in this time.
+/// Returns whether `fault` is the only fault of a broker or a controller that can have had effects
+/// between `from` and `until`.
 fn is_only_fault(
     real: Reality<'_>,
     fault: &BrokerFault,

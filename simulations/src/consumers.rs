@@ -59,7 +59,8 @@ struct Consumer {
     number: u32,
     partition: PartitionId,
     next_broker: usize,
-    /// The newest known leader epoch, and its leader while that one responds.
+    /// The newest leader epoch that the consumer knows. `leader` is that epoch's leader, as long as
+    /// it responds.
     epoch: Option<LeaderEpoch>,
     leader: Option<BrokerId>,
     pending: Option<PendingRequest>,
@@ -303,7 +304,8 @@ fn has_records(news: &ClientEvent) -> bool {
 }
 
 impl ConsumerLoss {
-    /// Returns whether the record is older than this election, and the new leader did not have it.
+    /// Returns whether an unclean election explains this lost record: the record is older than the
+    /// election, and the new leader did not have it.
     pub(crate) fn is_caused_by(&self, election: &UncleanElection) -> bool {
         match self.loss {
             RecordLoss::Acknowledged { at, epoch } | RecordLoss::Read { at, epoch } => {

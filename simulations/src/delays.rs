@@ -2,8 +2,8 @@
 //!
 //! A delay is not taken from a stream of random numbers, because one more request would then shift
 //! all later delays, and change the output of nearly every scenario. It is derived from the seed,
-//! from what takes the time, and from the present second. So the delays of a link vary during a
-//! run, but no message changes the delay of another one.
+//! from its subject (such as a link and a kind of message), and from the present second. So the
+//! delays of a link vary during a run, but no message changes the delay of another one.
 
 use std::hash::{Hash, Hasher};
 use std::time::Duration;

@@ -59,7 +59,7 @@ pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// the first one.
 pub struct Demo {
     player: Player,
-    /// The same cluster, but Tanist only observes.
+    /// A second, identical cluster, in which Tanist only observes.
     alone: Player,
     race: Option<Race>,
     race_began_wall_ms: u64,
@@ -323,9 +323,9 @@ impl Demo {
         self.player.play(command)
     }
 
-    /// Gives the cluster without Tanist the leaders of the other one, so that a fault hits the same
-    /// partitions in both. After an earlier fault, Kafka alone returns the leadership only minutes
-    /// later.
+    /// Gives the cluster without Tanist the same leaders as the cluster with Tanist, so that a
+    /// fault hits the same partitions in both. The leaders can differ after an earlier fault,
+    /// because Kafka alone returns the leadership only minutes later.
     fn give_both_the_same_leaders(&mut self) {
         let wanted = leaders_first(&self.player);
         let present = leaders_first(&self.alone);

@@ -48,7 +48,7 @@ pub(crate) struct Disk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteCompletion {
     At(Timestamp),
-    /// Once the disk no longer stalls.
+    /// The write completes once the disk no longer stalls.
     AfterStall,
     Failed,
 }

@@ -11,21 +11,22 @@ use tanist_model::settings::alert_level::AlertLevel;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AlertMessage {
     Begun(Notification),
-    /// From the first to the second version.
+    /// An active alert has changed from the first notification to the second.
     Changed(Notification, Notification),
     Ended(Notification),
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
-    /// The complete list of each node that sends. Without a majority, there can be two of them.
+    /// The complete list of alerts from each node that sends alerts. While the trio has no
+    /// majority, two nodes can be sending.
     lists: BTreeMap<NodeId, Vec<Notification>>,
     active: BTreeMap<String, Notification>,
     /// When each alert has ended, and with which level.
     ended: BTreeMap<String, (Timestamp, AlertLevel)>,
-    /// The last alert that began again after it had ended, and after how long. A ticket after an
-    /// information is no repetition: it asks for something new, such as the approval of the
-    /// failback.
+    /// The last alert that began again after it had ended, and how long after. A ticket that
+    /// follows an informational alert does not count as a repetition, because it asks for something
+    /// new, such as the approval of the failback.
     pub(crate) repeated: Option<(String, std::time::Duration)>,
     /// How many alerts have begun.
     pub(crate) begun: usize,
@@ -36,15 +37,16 @@ impl Inbox {
         self.active.values()
     }
 
-    /// Forgets what a node sends, because its process has ended. People still have its alerts.
+    /// Forgets a node's list of alerts, because its process has ended. Its alerts stay active for
+    /// the people who have received them.
     pub(crate) fn on_process_exit(&mut self, node: NodeId) {
         self.lists.remove(&node);
     }
 
-    /// Takes a node's complete list of alerts, or `None` if another node sends them. Returns what
-    /// people learn.
+    /// Takes a node's complete list of alerts, or `None` if that node leaves the sending to another
+    /// one. Returns the alerts that begin, change or end as a result.
     ///
-    /// People keep the alerts of `suspended` nodes, but these nodes cannot send them again.
+    /// The lists of `suspended` nodes keep alerts active, but cannot begin or change one.
     pub(crate) fn receive(
         &mut self,
         now: Timestamp,
@@ -78,8 +80,8 @@ impl Inbox {
         let mut messages = Vec::new();
         for (key, versions) in &listed {
             let known = self.active.get(*key);
-            // A node that is cut off keeps its old version. That does not stop a higher level from
-            // another node.
+            // A node that is cut off keeps sending its old version of an alert. If another node
+            // sends the alert with a higher level, that version wins.
             let is_higher =
                 |version: &&&Notification| known.is_some_and(|known| known.level < version.level);
             let is_outdated = known.is_none_or(|known| !versions.contains(&known));

@@ -68,13 +68,14 @@ pub struct Kafka {
     now: Timestamp,
     events: EventQueue<ModelEvent>,
     delays: Delays,
-    /// Tanist does not influence who wins, so a world has the same active controllers with and
-    /// without it.
+    /// Picks the winner of each controller election. Tanist's requests draw nothing from it, so a
+    /// world has the same active controllers with and without Tanist.
     controller_election_rng: SimRng,
     deliveries: Vec<Delivery>,
     last_call: u64,
     last_incarnation: u64,
-    /// The faults that a fast failover has set off, and when.
+    /// The faults that began when a fast failover reached their broker, such as `hang-at-failover`,
+    /// with the time.
     triggered_faults: Vec<(Timestamp, Fault)>,
 
     controllers: BTreeMap<ControllerId, Controller>,
@@ -101,11 +102,13 @@ pub struct Kafka {
     unclean_elections: Vec<state::UncleanElection>,
     /// All replicas that partitions have lost, except for those that were still being added.
     removed_replicas: Vec<state::RemovedReplica>,
-    /// The removals that fast failovers have begun, until they end or are cancelled.
+    /// The replica removals that fast failovers have started by running late. An entry stays until
+    /// the removal ends or is cancelled.
     late_failovers: BTreeMap<PartitionId, fast_failover::LateFailover>,
     recent_states: recent_state::RecentStates,
 
-    /// The metadata as clients see it. The next two fields say what is not yet included.
+    /// The metadata as clients see it. It is updated only when it is read; the next two fields list
+    /// what has changed since.
     metadata: Arc<ClusterMetadata>,
     changed_partitions: BTreeSet<PartitionIndex>,
     brokers_or_topics_changed: bool,
@@ -167,8 +170,8 @@ impl Kafka {
         self.transmit(connection_id, request.into())
     }
 
-    /// Takes the deliveries since the last call. Some may arrive later than now: see
-    /// `Delivery::at`.
+    /// Takes the events for clients that were produced since the last call. Some may arrive later
+    /// than now: see `Delivery::at`.
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
         std::mem::take(&mut self.deliveries)
     }
@@ -311,7 +314,8 @@ impl Kafka {
         );
     }
 
-    /// Returns a time within `range` from now. `subject` says who takes this time, and for what.
+    /// Returns now plus a random delay within `range`. `subject` names the activity that takes this
+    /// time; different subjects get independent delays.
     fn random_time(&self, subject: impl Hash, range: timing::Range) -> Timestamp {
         self.now.plus(self.delays.draw(self.now, subject, range))
     }

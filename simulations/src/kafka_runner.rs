@@ -36,10 +36,11 @@ use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Action, Step};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet, Topic};
 
-/// The tasks of steps have the IDs of their operations. All others begin here.
+/// The first ID for tasks that send no step, such as probes. A step's task has the ID of its
+/// operation, which is lower.
 const FIRST_PROBE_TASK: u64 = 1 << 62;
 
-/// With the bug `SendsAfterLease`, a step takes this much more time than it may.
+/// With the injected bug `SendsAfterLease`, a step overruns its time limit by this much.
 const LEASE_OVERRUN: Duration = Duration::from_secs(2);
 
 pub(crate) struct KafkaRunner {
@@ -47,14 +48,15 @@ pub(crate) struct KafkaRunner {
     actuator: Arc<StepSender<SimulatedNetwork>>,
     tasks: Executor<Option<Event>>,
     calls: mpsc::Receiver<Call>,
-    /// Of tasks and timers.
+    /// The last ID that was given to a task or a timer.
     last_id: u64,
     sleepers: BTreeMap<u64, oneshot::Sender<()>>,
     connections: BTreeMap<u64, OpenConnection>,
     waiting: BTreeMap<CallId, WaitingCall>,
     results: Vec<Event>,
     bug: InjectedBug,
-    /// What the last step expects of the cluster, for the bug `SkipsPreflight`.
+    /// The metadata that the last step's plan assumed. The injected bug `SkipsPreflight` returns it
+    /// in place of Kafka's.
     planned: Arc<ClusterMetadata>,
 }
 
@@ -62,7 +64,8 @@ struct OpenConnection {
     id: ConnectionId,
     purpose: Purpose,
     opened_by: CallId,
-    /// `None` after a request without a response.
+    /// Dropped to tell the client that the connection must not be used again. `None` after a
+    /// request has timed out on it.
     usable: Option<oneshot::Receiver<()>>,
     on_close: Option<oneshot::Sender<()>>,
 }
@@ -70,7 +73,7 @@ struct OpenConnection {
 struct WaitingCall {
     connection: u64,
     purpose: Purpose,
-    /// If not, it waits until the connection is open.
+    /// Whether the call waits for a response. If not, it only waits until the connection is open.
     is_request: bool,
     within: Duration,
     deadline: Timestamp,
@@ -179,7 +182,8 @@ impl KafkaRunner {
         excluded: BTreeSet<BrokerId>,
         mut topics: BTreeSet<TopicId>,
     ) {
-        // This bug responds to each request for named topics, but it must skip only the check.
+        // The injected bug fakes the response to each metadata request that names topics. It must
+        // fool only the check before a step, so read back all topics here.
         if self.bug == InjectedBug::SkipsPreflight {
             topics.clear();
         }
@@ -197,14 +201,14 @@ impl KafkaRunner {
     /// Wakes the task that sleeps with this timer, if there is one.
     pub(crate) fn on_timer(&mut self, context: &mut ProcessContext<'_>, timer: u64) {
         match self.sleepers.remove(&timer) {
-            // The task may not wait any more.
+            // The task may have stopped waiting for this timer.
             Some(sleeper) => drop(sleeper.send(()).map(|()| self.run(context))),
             None => self.expire_calls(context),
         }
     }
 
-    /// Ends the calls whose time is over. Only steps have timers for this, so call it with each
-    /// tick.
+    /// Fails the calls whose deadline has passed. Call this with each tick, because only the calls
+    /// of steps have timers of their own.
     pub(crate) fn expire_calls(&mut self, context: &mut ProcessContext<'_>) {
         let now = context.now();
         for (_, late) in self
@@ -212,7 +216,8 @@ impl KafkaRunner {
             .extract_if(.., |_, call| now >= call.deadline)
             .collect::<Vec<_>>()
         {
-            // Other calls may still get a response on this connection.
+            // Close the connection only if no other call waits on it, because those may still get a
+            // response.
             if !self
                 .waiting
                 .values()
@@ -502,7 +507,8 @@ impl KafkaRunner {
         }
     }
 
-    /// Responds to the checks that a bug skips as the plan expects.
+    /// Fakes the response to a check that the injected bug skips, so that the check finds what the
+    /// plan expects. Returns `None` for all other requests.
     fn skipped_check(&self, request: &Request) -> Option<Reply> {
         match (self.bug, request) {
             (InjectedBug::SkipsPreflight, Request::Metadata(topics)) if !topics.is_empty() => {

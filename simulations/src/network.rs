@@ -26,26 +26,27 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 /// A response with its throttle time. A connection that has opened counts as a response to a ping.
 pub(crate) type CallResult = Result<(Response, Option<Duration>), CallError>;
 
-/// Connections are named by numbers that are never used again.
+/// A request from the production code to the simulator's runner. Connections are named by numbers
+/// that are never used again.
 pub(crate) enum Call {
     Sleep(Duration, oneshot::Sender<()>),
     Spawn(BoxFuture<'static, ()>),
     Report(Fact),
-    /// The runner drops the receiver when the connection can no longer be used.
+    /// Opens a connection. The runner drops `usable` when the connection can no longer be used.
     Open {
         connection: u64,
         broker: BrokerId,
         purpose: Purpose,
         usable: oneshot::Receiver<()>,
     },
-    /// Without a request, waits until the connection is open.
+    /// Sends a request. If `request` is `None`, only waits until the connection is open.
     Send {
         connection: u64,
         request: Option<ClusterRequest>,
         within: Duration,
         done: oneshot::Sender<CallResult>,
     },
-    /// The runner drops the sender when the connection closes.
+    /// Waits until this connection closes. The runner signals that by dropping the sender.
     AwaitClose(u64, oneshot::Sender<()>),
     Close(u64),
 }
@@ -56,7 +57,7 @@ pub(crate) struct SimulatedNetwork {
     calls: mpsc::Sender<Call>,
     last_connection: AtomicU64,
     pub(crate) now: AtomicU64,
-    /// Zero if the node does not lead.
+    /// The Raft term in which this node is the trio leader, or zero if it is not.
     pub(crate) leading_term: AtomicU64,
 }
 
@@ -335,7 +336,7 @@ impl Network for SimulatedNetwork {
     async fn closed(&self, connection: &SimulatedConnection) -> Cause {
         let (sender, closed) = oneshot::channel();
         self.start(Call::AwaitClose(connection.number, sender));
-        // Nothing is ever sent.
+        // Nothing is sent on this channel. The runner drops the sender when the connection closes.
         let _ = closed.await;
         Cause::Closed
     }
@@ -369,7 +370,8 @@ impl Network for SimulatedNetwork {
 }
 
 fn refusal(code: ResponseError) -> CallError {
-    // A real client knows the versions from the greeting, and sends nothing.
+    // A real client knows the supported versions from `ApiVersions`, and would not have sent this
+    // request. So report it as not sent.
     if code == ResponseError::UnsupportedVersion {
         CallError::not_sent(Cause::Other(ProbeError::Unsupported), code.to_string())
     } else {
@@ -377,7 +379,8 @@ fn refusal(code: ResponseError) -> CallError {
     }
 }
 
-/// Keeps only the topics that a request has named, and adds their own settings to the effective ones.
+/// Keeps only the topics that a request has named, and merges each topic's own settings into its
+/// effective settings.
 fn settings_of(topics: &BTreeSet<TopicId>, mut settings: TopicSettings) -> TopicSettings {
     settings.effective.retain(|id, _| topics.contains(id));
     settings.own.retain(|id, _| topics.contains(id));

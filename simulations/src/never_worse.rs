@@ -1,9 +1,9 @@
 //! Compares what producers experience in a world with Tanist, and in the same world with Kafka
 //! alone. The result is check S16, and the verdict in the summary of a scenario.
 //!
-//! It needs no list of mistakes. Each written partition is compared with itself, so a gain on one
-//! partition never excuses harm to another. Check S10 covers replicas, because Kafka alone never
-//! removes one.
+//! The comparison finds harm without a list of known mistakes. Each partition with producers is
+//! compared with the same partition in the other run, so a gain on one partition never excuses harm
+//! to another. Lost replicas are left to check S10, because Kafka alone never removes one.
 
 use std::time::Duration;
 
@@ -15,13 +15,14 @@ use crate::outage_meter::{PartitionHistory, Producers};
 use tanist_model::basics::ids::PartitionId;
 use tanist_model::basics::time::Timestamp;
 
-/// A partition may refuse writes for this long after each new leader epoch. A follower that asks
-/// its leader too early waits for this long (`replica.fetch.backoff.ms`). While brokers apply
-/// metadata late, their delay is added.
+/// A partition may refuse writes for this long after each new leader epoch without that counting as
+/// harm. A follower that fetches before its new leader is ready backs off for this long
+/// (`replica.fetch.backoff.ms`). If brokers apply metadata late, their delay is added.
 const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Smaller differences are not clear. Once the two runs differ, so do their random delays, and a
-/// broker is fenced or started some seconds sooner or later.
+/// By how much a partition's outages must differ between the runs with and without Tanist to count
+/// as better or worse. Once the two runs diverge, so do their random delays, and a broker is fenced
+/// or started some seconds sooner or later.
 pub const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
 
 /// What producers have experienced in one run.
@@ -49,13 +50,14 @@ pub enum Verdict {
 pub struct Difference {
     /// How many partitions were compared: the written ones, or all if no client writes.
     pub partitions: usize,
-    /// How many of them have refused writes for a clearly shorter time.
+    /// How many partitions have refused writes for a clearly shorter time with Tanist.
     pub better: usize,
     pub worse: Vec<LongerOutage>,
-    /// How many more records were lost. It is negative if Kafka alone has lost more.
+    /// How many more records were lost with Tanist. It is negative if Kafka alone has lost more.
     pub more_lost_acks_all: i64,
     pub more_lost_acks_one: i64,
-    /// Check S21 allows the run that has lost more `acks=1` records this many.
+    /// The two runs may differ by this many lost `acks=1` records. It is the loss that check S21
+    /// would allow in the run that has lost more.
     pub tolerated_acks_one: u64,
 }
 
@@ -91,7 +93,8 @@ impl Difference {
                 None if with_tanist.producers.is_empty() => Acks::All,
                 None => continue,
             };
-            // Kafka alone lacks the partitions that a person has added through Tanist.
+            // Skip partitions that only one run has, such as those that a person has added through
+            // Tanist.
             let (Some((refused, pauses)), Some((alone, pauses_alone))) = (
                 refused_time(with_tanist, *id, acks),
                 refused_time(kafka_alone, *id, acks),
@@ -114,7 +117,8 @@ impl Difference {
         difference
     }
 
-    /// Returns `Worse` exactly if check S16 fails. A gain must be as clear as a harm.
+    /// Returns `Worse` exactly if check S16 fails. `Better` needs a gain beyond the same margins
+    /// that apply to a harm.
     pub fn verdict(&self) -> Verdict {
         let has_gain = self.better > 0
             || self.more_lost_acks_all < 0

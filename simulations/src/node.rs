@@ -30,7 +30,8 @@ const SLOW_ELECTION_TICKS: usize = 80;
 /// `llm.timeout` in scenarios.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The default of `llm.timeout`, so that a visitor's model has as much time as on a real node.
+/// `llm.timeout` when the demo uses a real language model. It is the setting's default, so that the
+/// model has as much time as on a real node.
 const REAL_REVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The default of `isolate.after`.
@@ -49,7 +50,7 @@ pub(crate) struct NodeSetup {
 
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
-    /// Equals `id` until the disk is lost.
+    /// The node's ID in the Raft group. It equals `id` until the node loses its disk.
     pub(crate) raft_id: NodeId,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
@@ -100,7 +101,7 @@ impl Machine {
         Self {
             id,
             raft_id: id,
-            // Monotonic clocks start anywhere.
+            // A monotonic clock has an arbitrary origin, so start it at a random value.
             clock: Clock::new(rng.below(1 << 40)),
             disk: Disk::new(RecoveredState::bootstrap(members), sync_durability),
             process: None,

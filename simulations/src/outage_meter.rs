@@ -29,13 +29,13 @@ pub struct OutageSummary {
     pub acknowledged_records: u64,
     /// Records that were acknowledged with `acks=all`, and that no leader has any more.
     pub lost_records: u64,
-    /// The same for `acks=1`.
+    /// Records that were acknowledged with `acks=1`, and that no leader has any more.
     pub lost_acks_one_records: u64,
     /// Precision of the durations. Shorter outages may be missing.
     pub resolution: Duration,
 }
 
-/// How long partitions were unavailable in one respect.
+/// How many partitions had one kind of outage, such as being leaderless, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Outage {
     pub partitions: u64,
@@ -78,7 +78,8 @@ pub(crate) struct OutageMeter {
     /// Whether any partition has had several writes a second.
     has_busy_partitions: bool,
     refusals: Refusals,
-    /// When the first partition began to refuse writes and the last one stopped, also idle ones.
+    /// The spans in which at least one partition refused writes, including idle partitions. The end
+    /// is `None` while a span lasts.
     outages: Vec<(Timestamp, Option<Timestamp>)>,
     /// The ISR of each partition that refuses writes, at the moment when it began to.
     first_isrs: BTreeMap<PartitionId, Vec<BrokerId>>,
@@ -101,7 +102,8 @@ pub(crate) struct Refusal {
     pub(crate) replicas: Vec<BrokerId>,
 }
 
-/// The partitions that clients have written to. `acks=all` counts if a partition has had both.
+/// The partitions that clients have written to, with their `acks`. A partition that has had both
+/// kinds is listed with `acks=all`.
 pub(crate) type Producers = BTreeMap<PartitionId, Acks>;
 
 /// For each partition, its states in the order of time.
@@ -115,7 +117,8 @@ pub(crate) struct PartitionService {
     pub(crate) refuses_acks_one: bool,
 }
 
-/// Since when partitions are unavailable, and how long they were before.
+/// Since when each unavailable partition has been so, and how long each partition's earlier outages
+/// lasted.
 #[derive(Debug, Clone, Default)]
 struct OutageTimes {
     since: BTreeMap<PartitionId, Timestamp>,
@@ -349,8 +352,8 @@ impl OutageMeter {
     }
 }
 
-/// Returns the shortest time between two samples. Each one visits all partitions, which takes long
-/// in a large cluster.
+/// Returns the shortest time between two samples. It grows with the cluster, because each sample
+/// visits all partitions.
 fn resolution(partitions: usize) -> Duration {
     match partitions {
         0..=2_000 => Duration::from_millis(1),
@@ -467,8 +470,8 @@ mod tests {
         }
     }
 
-    /// A broker returns, but a throttle keeps it from fetching what it lacks. Its leaders wait for
-    /// it for 30 s.
+    /// A broker returns, but a throttle keeps it from catching up. Its leaders hold back their high
+    /// watermarks for it for 30 s.
     #[test]
     fn recovery_without_an_event_is_measured() {
         let mut plan = ClusterSpec::usual(Version::V4_3, 3).with_topic("orders", 3, 3);

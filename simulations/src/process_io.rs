@@ -34,12 +34,12 @@ pub(crate) enum ProcessInput {
     DiskDone(PersistToken, Duration),
     DiskFailed,
     KafkaEvent(Box<Delivery>),
-    /// A task of the code for Kafka has waited long enough.
+    /// A timer has expired that a task of the Kafka code has set.
     KafkaTimer(u64),
     Reviewed(IncidentId, PlanDigest, Box<Review>),
     PauseFile(PauseFile),
     OperatorRequest(u64, Box<OperatorRequest>),
-    /// The audit store is synced, so the Raft log can be cut up to there.
+    /// The audit store is synced, so the Raft log can be cut up to the last synced audit record.
     Checkpoint,
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum ProcessOutput {
     Persist(Persist),
     /// An input for the process itself at a later time.
     Schedule(Timestamp, ProcessInput),
-    /// Includes the prompt.
+    /// Asks the language model to review a plan. The string is the prompt.
     RequestReview(IncidentId, PlanDigest, Box<ReviewBrief>, String),
     Answer(u64, Box<OperatorResponse>),
     CheckEvent(CheckEvent),
@@ -80,7 +80,8 @@ pub(crate) enum CheckEvent {
         request: Box<Request>,
     },
     StepFinished(OperationId, Box<StepStatus>),
-    /// The process tells people about these alerts, or leaves that to another node.
+    /// The complete list of alerts that the process sends to people, or `None` if it leaves the
+    /// sending to another node.
     Notified(Option<Vec<Notification>>),
     Warning(String),
     /// The controller has noticed a bug of its own.

@@ -120,7 +120,8 @@ impl RandomWorld {
                 .true_with_permille(250),
             isolates: SimRng::for_purpose(self.seed, "isolation").true_with_permille(400),
             rules: SimRng::for_purpose(self.seed, "house rules").true_with_permille(200),
-            // Any check must be able to report an injected bug.
+            // With an injected bug, each failed check ends the run, so that any check can report
+            // the bug.
             counts_rates: self.bug == InjectedBug::None,
             thresholds: in_use::draw_thresholds(self.seed),
             bug: self.bug,
@@ -248,8 +249,8 @@ impl RandomWorld {
             commands.extend(resets);
         }
 
-        // A node with a new disk is healed only when it votes again. If another node fails for good
-        // before that, one voter is left, which must not lead.
+        // A node that has lost its disk is healed only when it votes again, so wait for that before
+        // the final node fault. Otherwise one voter would be left, which must not lead.
         let final_node_fault = RareSettings::draw(self).final_node_fault;
         if final_node_fault.is_some() && episodes.iter().any(Episode::loses_node_disk) {
             commands.push(Command::Run(JOIN_TIMEOUT));
@@ -310,7 +311,8 @@ impl RandomWorld {
             Span(self.span)
         );
 
-        // A scenario keeps all checks strict, unless one would stop it before this violation.
+        // In a scenario, each failed check normally ends the run. If one of the `RATED_CHECKS` has
+        // failed before this violation, let the scenario go on after it too.
         let mut commands = self.commands(episodes);
         if let Some(Command::World(settings)) = commands.first_mut() {
             settings.counts_rates = !self.play(episodes).rated_failures.is_empty();

@@ -16,20 +16,20 @@ use super::sim_rng::SimRng;
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum SimulatedReviewer {
-    /// It is not configured.
+    /// No language model is configured.
     #[default]
     Off,
     Approves,
-    /// With house rules, it names the first one.
+    /// The model vetoes each plan. If there are house rules, it names the first one.
     Vetoes,
-    /// It asks for a person.
+    /// The model asks for a person.
     Escalates,
-    /// It never answers.
+    /// The model never answers.
     Hangs,
-    /// It answers with random characters.
+    /// The model answers with random characters.
     #[strum(serialize = "garbage")]
     AnswersGarbage,
-    /// It behaves differently each time.
+    /// The model behaves differently each time.
     Random,
     /// A real model answers, outside of the simulation. Only `tanist demo` has one; elsewhere, no
     /// answer comes.

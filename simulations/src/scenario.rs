@@ -38,9 +38,9 @@ pub(crate) use command::{Moment, Span};
 /// A played scenario: its text with the new output, and what has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScenarioResult {
-    /// For the file, without details such as milliseconds.
+    /// The text for the scenario's file, without details such as milliseconds.
     pub text: String,
-    /// The same with all details, for the terminal.
+    /// The text with all details, for the terminal.
     pub exact_text: String,
     /// Failed commands and expectations, each with its line, and an unexpected violation.
     pub failures: Vec<String>,

@@ -1,5 +1,5 @@
-//! Compares what Tanist's elections really delete with the limit (S21). It uses none of Tanist's
-//! own counts or findings.
+//! Check S21: compares the `acks=1` records that Tanist's elections really delete with the limit
+//! that Tanist promises. The check uses none of Tanist's own counts or findings.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -18,27 +18,32 @@ use crate::kafka::Kafka;
 use crate::kafka::fault::FaultKind;
 use crate::kafka::truth::Truncation;
 
-/// The limit that docs/guides/failures.md promises: each partition may lose a second of its earlier traffic
-/// or this many records, and a whole failover, failback or change [`EXCESS_RECORDS_MAX`] more.
+/// The limit that docs/guides/failures.md promises. Each partition may lose one second of its
+/// earlier traffic, or this many records if that is more. On top of that, all partitions of a
+/// failover, failback or change may together lose [`EXCESS_RECORDS_MAX`] records.
 const PARTITION_RECORDS_MIN: u64 = 10;
 const EXCESS_RECORDS_MAX: u64 = 1_000;
 
-/// The earlier traffic is the busiest second in this time before the first deleted record. A log
-/// counts as idle only after 30 s, and Tanist needs two readings to see that.
+/// A partition may lose the records of its busiest second. That second is looked for in this time
+/// before the first deleted record. Tanist treats a log as idle only after 30 s, and needs two
+/// readings to see that.
 const EARLIER_TRAFFIC_WITHIN_S: u64 = 40;
 
-/// Tanist cannot know the records of this time before a step.
+/// Tanist cannot know of records that arrive within this time before a step. An election that
+/// deletes them is not blamed for it.
 const UNSEEN_BEFORE_STEP: Duration = Duration::from_secs(1);
 
-/// Nor those of this time before it has lost a leader, because it reads log end offsets every 5 s.
+/// Tanist cannot know of records that arrive within this time before a leader stops responding,
+/// because it reads log end offsets only every 5 s.
 const UNSEEN_BEFORE_FAULT: Duration = Duration::from_secs(6);
 
-/// But it knows a lag that has lasted for two such readings, and must expect that it goes on.
+/// Once a follower has lagged for this long, Tanist has seen the lag in two readings of the log end
+/// offsets. It must then expect that electing this follower deletes records.
 const LAG_KNOWN_AFTER: Duration = UNSEEN_BEFORE_FAULT.saturating_mul(2);
 
 const LAG_SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The samples of five minutes.
+/// At one sample every 500 ms, this keeps the followers' lags of the last five minutes.
 const LAG_SAMPLES_MAX: usize = 600;
 
 /// How many `acks=1` records each follower of each partition lacks.
@@ -50,18 +55,20 @@ pub(super) struct DeletedRecords {
     lag_samples: VecDeque<(Timestamp, Lags)>,
     /// The last election that Tanist has sent for each partition, if the limit applies to it.
     elections: BTreeMap<PartitionId, SentElection>,
-    /// What partitions have lost beyond their own limits.
+    /// For each failover, failback or change: how many records its partitions have lost beyond the
+    /// limit per partition.
     excess: BTreeMap<Operation, u64>,
     truncations_checked: usize,
-    /// Planned moves whose old leader will learn of them late.
+    /// Planned leader moves whose old leader does not read the metadata log, and so learns of the
+    /// move late.
     unnoticed_moves: BTreeMap<PartitionId, UnnoticedMove>,
-    /// The plans that people were asked about together with the loss.
+    /// The plans whose request for approval said that followers lack records.
     shown_plans: BTreeSet<PlanDigest>,
     accepted_plans: BTreeSet<PlanDigest>,
     accepted_changes: BTreeSet<ChangeId>,
 }
 
-/// The plans that share one limit.
+/// A failover, failback or change. All its plans share one limit on deleted records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Operation {
     Failover(BrokerId),
@@ -76,9 +83,10 @@ struct SentElection {
     old_leader: BrokerId,
     old_epoch: LeaderEpoch,
     new_leader: BrokerId,
-    /// Tanist could know the records that had arrived by then.
+    /// Tanist could know of the records that had reached the old leader by this time.
     seen_until: Timestamp,
-    /// The new leader's lag before Tanist lost the old one.
+    /// How many records the new leader steadily lacked before the old leader stopped responding to
+    /// Tanist.
     known_lag_records: u64,
 }
 
@@ -86,7 +94,8 @@ struct SentElection {
 struct UnnoticedMove {
     node: NodeId,
     old_leader: BrokerId,
-    /// What old leaders had acknowledged after earlier elections.
+    /// How many records deposed leaders of this partition had acknowledged before this move. They
+    /// are not counted against it.
     earlier_records: u64,
 }
 
@@ -104,7 +113,8 @@ impl DeletedRecords {
         self.lag_samples.push_back((scene.now, lags));
     }
 
-    /// Returns the least that a follower has lacked in the [`LAG_KNOWN_AFTER`] before this time.
+    /// Returns a follower's smallest lag, in records, during the [`LAG_KNOWN_AFTER`] before
+    /// `until`.
     fn steady_lag(&self, id: PartitionId, follower: BrokerId, until: Timestamp) -> u64 {
         self.lag_samples
             .iter()
@@ -114,7 +124,8 @@ impl DeletedRecords {
             .unwrap_or(0)
     }
 
-    /// Notes which losses people have seen and accepted. A new failure gets new limits.
+    /// Notes which losses of records people have seen and accepted. When a broker fails again, the
+    /// count of its deleted records starts from zero.
     pub(super) fn note_record(&mut self, record: &AuditRecord) {
         match &record.body {
             Body::Decided(decision)
@@ -160,7 +171,7 @@ impl Checks {
                 Operation::Failback(incident)
             }
             Origin::Change { change, .. } => Operation::Change(change),
-            // These elect no leader.
+            // These plans elect no leader.
             Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } => return,
         };
         let has_no_limit = match permit.plan.origin {
@@ -202,7 +213,9 @@ impl Checks {
                     .is_some_and(|span| {
                         span >= scene.now.since(sent.step_started_at) + UNSEEN_BEFORE_STEP
                     });
-                // A failover cannot wait for such a leader, which is a known limit.
+                // An old leader that does not read the metadata log keeps acknowledging records. A
+                // planned move could wait for it, and is checked. A failover cannot wait, which is
+                // a known limitation.
                 if is_cut_off && permit.plan.origin.can_wait() {
                     let moved = UnnoticedMove {
                         node,
@@ -257,7 +270,9 @@ impl Checks {
         self.check_unnoticed_moves(scene)
     }
 
-    /// An old leader acknowledges `acks=1` records until it learns of a move, and then deletes them.
+    /// Checks that planned moves do not lose too many records at an old leader that is cut off.
+    /// Such a leader acknowledges `acks=1` records until it learns of the move, and then deletes
+    /// them.
     fn check_unnoticed_moves(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
         let moves = &mut self.deleted_records.unnoticed_moves;
@@ -284,8 +299,8 @@ impl Checks {
     }
 }
 
-/// Returns how many of the deleted records this check would allow if one plan had moved working
-/// leaders.
+/// Returns how many of the run's deleted records check S21 would allow, assuming that a single plan
+/// had deleted them all by replacing working leaders.
 pub(crate) fn tolerated_loss(kafka: &Kafka, now: Timestamp) -> u64 {
     let mut records = EXCESS_RECORDS_MAX;
     for deleted in kafka.truth().truncations() {
@@ -297,7 +312,9 @@ pub(crate) fn tolerated_loss(kafka: &Kafka, now: Timestamp) -> u64 {
     records
 }
 
-/// The traffic of the deleted records themselves does not count, or a burst would excuse itself.
+/// Returns how many records one partition may lose: those of its busiest second before the first
+/// deleted record, and at least `PARTITION_RECORDS_MIN`. The deleted records are left out, or a
+/// burst would raise its own limit.
 fn partition_limit(deleted: &Truncation, kafka: &Kafka) -> u64 {
     let began_at = deleted.began_at();
     let earlier = |seconds| began_at.minus(Duration::from_secs(seconds));
@@ -309,7 +326,8 @@ fn partition_limit(deleted: &Truncation, kafka: &Kafka) -> u64 {
         .fold(PARTITION_RECORDS_MIN, u64::max)
 }
 
-/// Kafka elects at once if a step takes the leader's replica away, and has nothing to replicate.
+/// Returns the new leaders of the partitions whose leader's replica a step removes without adding a
+/// replica. Such a reassignment has nothing to replicate, so Kafka elects at once.
 fn leaders_after_removals(scene: Scene<'_>, step: &Step) -> Vec<(PartitionId, BrokerId)> {
     let Action::Change(ChangeStep::Reassign { partitions }) = &step.action else {
         return Vec::new();
@@ -326,8 +344,9 @@ fn leaders_after_removals(scene: Scene<'_>, step: &Step) -> Vec<(PartitionId, Br
         .collect()
 }
 
-/// Returns whether Kafka would delete the same records: the leader's process has ended, or it is cut
-/// off from both Tanist and the controllers. A process that hangs may only be pausing.
+/// Returns whether a leader is gone, so that Kafka's own failover would delete the same records as
+/// Tanist's. That is so if its process has ended, or if it is cut off from both Tanist and the
+/// controllers. A process that hangs is not gone, because it may only be pausing.
 fn is_gone(scene: Scene<'_>, leader: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     let mut faults = scene

@@ -24,7 +24,7 @@ pub struct DetectionStats {
     /// Findings about a broker without a fault, while Kafka's controllers and the trio were
     /// healthy.
     pub false_alarms: u64,
-    /// Failovers that took leadership from such a broker.
+    /// Failovers that took leadership from a broker without a fault.
     pub needless_elections: u64,
 }
 
@@ -35,8 +35,8 @@ pub(super) struct DetectionTracker {
 }
 
 impl DetectionTracker {
-    /// Starts to wait for a finding. Replaces an earlier fault of the same broker, as their
-    /// findings cannot be told apart.
+    /// Starts to wait for the finding about a broker's new fault. Stops waiting for that of an
+    /// earlier fault of the broker, because the two findings could not be told apart.
     pub(super) fn on_fault_started(&mut self, broker: BrokerId, expected: ExpectedFinding) {
         self.forget(broker);
         self.undetected.push((broker, expected));

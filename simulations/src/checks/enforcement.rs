@@ -5,22 +5,23 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 
-/// The checks about how soon, how often and how exactly. In a random world, faults overlap in ways
-/// that no limit foresees, so these fail now and then, and each has a budget
-/// (`tests/measurements/budgets.toml`). A safety check never belongs here.
+/// The checks of how soon, how often and how exactly Tanist acts or reports. In a random world,
+/// faults overlap in ways that no limit foresees, so these checks fail now and then. Each has a
+/// budget of failures (`tests/measurements/budgets.toml`). A safety check never belongs here.
 pub const RATED_CHECKS: [&str; 5] = ["S17", "L1", "L4", "L6", "L10"];
 
-/// The first failure of each check that counts as a rate, by the number of the check.
+/// The first failure of each of the `RATED_CHECKS` in a run, by the check's ID, such as `L4`.
 pub type RatedFailures = BTreeMap<&'static str, Violation>;
 
-/// By default, each failed check ends the run.
+/// Says which checks may fail without ending the run. By default, each failed check ends it.
 #[derive(Debug, Default)]
 pub(crate) struct Enforcement {
-    /// A check that reports nothing, to find out whether another one reports the same problem.
+    /// A check whose failures are ignored, to find out whether another check reports the same
+    /// problem.
     pub(crate) muted: Option<String>,
     /// Whether the run goes on after one of the [`RATED_CHECKS`] has failed.
     pub(crate) counts_rates: bool,
-    /// The checks only borrow the world.
+    /// In a `RefCell`, because the checks have only a shared reference to the world.
     rated_failures: RefCell<RatedFailures>,
 }
 
@@ -29,7 +30,7 @@ impl Enforcement {
         self.muted.as_deref() == Some(number)
     }
 
-    /// Errors: the violation, if it ends the run.
+    /// Handles a failed check. Returns the violation as an error if it ends the run.
     pub(crate) fn report(&self, violation: Violation) -> Result<(), Violation> {
         if self.is_muted(violation.invariant) {
             return Ok(());

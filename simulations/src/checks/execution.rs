@@ -31,14 +31,15 @@ pub(super) struct SentWrite {
     pub(super) operation: OperationId,
     pub(super) call: CallId,
     pub(super) kind: &'static str,
-    /// The broker whose settings it changes. Each broker gets a request of its own.
+    /// The broker whose settings the request changes. Each broker gets a request of its own.
     pub(super) settings_of: Option<BrokerId>,
-    /// The request, if it is one of the shorter lists that a recovery tries on Kafka 3.9. Each of
-    /// them may be sent once.
+    /// The request itself, if it has one of the shortened replica lists that a recovery tries on
+    /// Kafka 3.9. One operation may send several such requests, but each only once.
     pub(super) shortened_order: Option<Request>,
 }
 
-/// Enough for a few operations that try every broker.
+/// How many sent requests are remembered to detect a repeated one. This covers a few operations
+/// that each try every broker.
 const SENT_WRITES_MAX: usize = 256;
 
 impl Checks {
@@ -64,9 +65,11 @@ impl Checks {
         }
     }
 
-    /// Returns how long ago a node first sent a committed audit record, by its own clock, and
-    /// forgets the entries up to it. No follower can have restarted its election timer for it
-    /// earlier.
+    /// Returns how long ago a node first sent a committed audit record to its followers, by its own
+    /// clock. Forgets the send times of the Raft entries up to that record.
+    ///
+    /// The node's time to act counts from this moment, because no follower can have restarted its
+    /// election timer for the record earlier.
     fn take_time_since_sending(
         &mut self,
         scene: Scene<'_>,
@@ -88,8 +91,9 @@ impl Checks {
         })
     }
 
-    /// Updates what a node may send. Only the trio leader that wrote an audit record gets its
-    /// permits, at the time of its own commit. Their time counts from the sending of the record.
+    /// Updates which steps a node may send after an audit record is committed. Only the trio leader
+    /// that wrote the record gets a permit, once it sees the commit itself. The permit's time limit
+    /// counts from when the node first sent the record to its followers.
     pub(super) fn update_permits(
         &mut self,
         scene: Scene<'_>,
@@ -128,8 +132,8 @@ impl Checks {
                 for permit in all.iter_mut().filter(|permit| permit.digest == *plan) {
                     permit.until = until(*valid_for);
                     permit.confirmed = true;
-                    // The trio leader has read back the step without a response, and all its
-                    // partitions are as intended.
+                    // A step got no response, but the trio leader has read its partitions back, and
+                    // all are as intended. So the step counts as done.
                     if let Some(number) = permit
                         .without_response
                         .filter(|number| is_step_done(*number, &permit.plan, steps))

@@ -25,9 +25,10 @@ pub(crate) struct FindingDeadline {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DetectedBy {
-    /// By an event, such as a closed connection.
+    /// Tanist detects the fault by an event, such as a closed connection.
     Event,
-    /// By silence. This takes longer if the broker has paused before.
+    /// Tanist detects the fault by the broker's silence. This takes longer if the broker has paused
+    /// before.
     Timeout,
 }
 
@@ -83,8 +84,8 @@ impl ExpectedFinding {
 /// Summary of the local health scores of the running nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct TrioLocalHealth {
-    /// The worst score. It gives the longest timeout, so a deadline that holds for this node holds
-    /// for all.
+    /// The worst score of any node. That node has the longest timeouts, so a deadline that it can
+    /// meet holds for all nodes.
     pub(crate) highest: u8,
     voting: usize,
     abstaining: usize,
@@ -137,8 +138,9 @@ impl Scene<'_> {
     }
 }
 
-/// Refused connections are detected within 0.5 s. The exact kind follows from the metadata log:
-/// after 1 s (a metadata record, written every 500 ms, and a probe), plus 2 s of allowance.
+/// The deadlines after a crash. Tanist sees refused connections within 0.5 s. It needs 1 s to tell
+/// a crash from other failures: Kafka writes a metadata record every 500 ms, and a probe must
+/// follow. The second deadline adds 2 s of allowance to that.
 const CRASHED: &[FindingDeadline] = &[
     by_event(&[K::LeaderUnreachable, K::BrokerCrashed], 500),
     by_event(&[K::BrokerCrashed], 3000),
@@ -158,19 +160,20 @@ const CLIENT_LISTENER_FROZEN: &[FindingDeadline] = &[
     by_timeout(&[K::ClientListenerUnreachable], 5000),
 ];
 
-/// A controlled shutdown ends within a second. New metadata, read every second, then tells it from
-/// a crash.
+/// The deadline after a controlled shutdown. The shutdown ends within a second. Tanist reads the
+/// metadata every second, and can then tell the shutdown from a crash.
 const SHUT_DOWN: &[FindingDeadline] = &[by_event(&[K::BrokerShutDown], 4000)];
 
-/// A lag of four metadata records is 2 s, plus 2 s of allowance. The page cache hides a stalled
-/// block device for another 5 s.
+/// The deadline for a broker that stops reading the metadata log. It takes 2 s to fall four
+/// metadata records behind, and 2 s are allowance. If the cause is a stalled block device, the page
+/// cache hides it for another 5 s.
 const METADATA_LAGGING: &[FindingDeadline] =
     &[by_event(&[K::MetadataLagging, K::DiskStalled], 4500)];
 const METADATA_LAGGING_LATE: &[FindingDeadline] =
     &[by_event(&[K::MetadataLagging, K::DiskStalled], 9500)];
 
-/// The affected node waits 3 s for a response, the nodes disagree for 1 s, and the finding waits 2
-/// s in case the fault is short.
+/// The deadline for a broker that only one Tanist node cannot reach. That node waits 3 s for a
+/// response, the nodes disagree for 1 s, and the finding waits 2 s in case the fault is short.
 const CONFLICTING_VIEWS: &[FindingDeadline] = &[by_timeout(&[K::ConflictingViews], 7000)];
 
 /// Returns the findings that must follow a fault, in this order.
@@ -208,12 +211,13 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
     }
 }
 
-/// After the lag in the metadata log has lasted for 2 s, the nodes have two samples of the log
-/// end offsets.
+/// The deadline for a stalled disk. Once the broker has lagged in the metadata log for 2 s, the
+/// nodes have the two samples of its log end offsets that they need.
 const DISK_STALLED: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 6000)];
 const DISK_STALLED_LATE: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 11_000)];
 
-/// A regular reading within 5 s, then samples for 3 s, plus 2 s of allowance.
+/// The deadline for a leader whose followers cannot fetch. Tanist's regular reading of log end
+/// offsets comes within 5 s, further samples take 3 s, and 2 s are allowance.
 const FOLLOWERS_CUT_OFF: &[FindingDeadline] = &[by_event(&[K::FollowersCutOff], 10_000)];
 const SLOW_FOLLOWER: &[FindingDeadline] = &[by_event(&[K::SlowFollower], 10_000)];
 
@@ -228,7 +232,8 @@ pub(crate) fn gray_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
     }
 }
 
-/// Returns whether this fault of a broker can be the cause of its gray failure (invariant S12).
+/// Returns whether a broker with this fault can show the gray failure that `finding` names
+/// (invariant S12).
 pub(super) fn can_cause(fault: FaultKind, finding: FindingKind) -> bool {
     let stalls_disk = matches!(fault, FaultKind::DiskFreeze | FaultKind::DiskStall);
     match finding {

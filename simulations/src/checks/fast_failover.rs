@@ -1,4 +1,4 @@
-//! Checks what keeps a fast failover from costing replicas.
+//! Checks the precautions that keep a fast failover from removing replicas for good.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,19 +15,22 @@ use tanist_model::settings::changeable::FAST_FAILOVER;
 use super::kafka_requests::SentRequest;
 use super::{Checks, Scene, Violation};
 
-/// Without the cancel behind a request, Tanist must first see the removal. It looks twice a second.
+/// How long Tanist may need to notice and cancel a replica removal that a fast failover has
+/// started. It looks for removals twice a second. Only the cancel that is sent right behind the
+/// failover can stop a shorter one.
 const WATCH_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// In one world. `tests/measurements/random_worlds.py` also limits the sum of all worlds.
+/// How many fast failovers in one simulated world may cost replicas through a race that Tanist
+/// cannot win. `tests/measurements/random_worlds.py` also limits the sum of all worlds.
 const UNAVOIDABLE_LOSSES_MAX: u64 = 1;
 
 #[derive(Debug, Default)]
 pub(super) struct FastFailovers {
-    /// The requests whose senders still run.
+    /// The node that sent each fast failover, as long as the sending process runs.
     senders: BTreeMap<CallId, NodeId>,
-    /// The requests that have cost replicas.
+    /// The fast failovers through which a partition has lost a replica.
     costly: BTreeSet<CallId>,
-    /// How many replicas their partitions had before.
+    /// For each partition that has lost a replica in a fast failover, how many it had before.
     replicas_due: BTreeMap<PartitionId, usize>,
 }
 
@@ -38,7 +41,9 @@ impl FastFailovers {
 }
 
 impl Checks {
-    /// Checks a fast failover, or that another request does not overtake one.
+    /// Checks S11. A fast failover must be allowed by the settings, and go through a broker that
+    /// has just reached the controller. A request that can wait must not change a partition while a
+    /// broker still holds a fast failover of it.
     pub(super) fn check_fast_failovers(
         &mut self,
         scene: Scene<'_>,
@@ -72,10 +77,11 @@ impl Checks {
         what.map_or(Ok(()), |what| scene.fail("S11", Some(node), what))
     }
 
-    /// Fails, unless the loss is one that no design of the request can prevent.
+    /// Handles a replica that a partition has lost although no change removes it. Fails, unless a
+    /// fast failover caused the loss in a race that no design of the request can win.
     ///
-    /// These losses are counted, and their replicas must be back at the end. Each rests on what the
-    /// simulated Kafka knows about one request and one partition.
+    /// Such losses are counted, and their replicas must be back at the end of the run. Each is
+    /// excused only by what the simulated Kafka knows about that request and that partition.
     pub(super) fn on_replica_lost(
         &mut self,
         scene: Scene<'_>,
@@ -101,7 +107,8 @@ impl Checks {
             // The removal has ended within the round trip between the two requests. Or Kafka has
             // refused the cancel, because the ISR was empty.
             Cancel::OnItsWay | Cancel::Refused => was_brief,
-            // The connection has ended with the node's process.
+            // The cancel was dropped with its connection. That is excused only if the sending
+            // node's process has ended.
             Cancel::Dropped => was_brief && !self.fast_failovers.senders.contains_key(&late.call),
             Cancel::NotWritten => false,
         };
@@ -134,7 +141,8 @@ impl Checks {
         u64::try_from(self.fast_failovers.costly.len()).unwrap_or(u64::MAX)
     }
 
-    /// Returns a partition that has lost a replica in such a failover, and still lacks it.
+    /// Returns a violation if a partition has lost a replica in a fast failover, and has not got it
+    /// back.
     pub(super) fn missing_replica(&self, scene: Scene<'_>) -> Option<Violation> {
         let truth = scene.kafka.truth();
         let is_reduced = |id: &PartitionId| {
@@ -167,7 +175,8 @@ fn is_allowed(scene: Scene<'_>, node: NodeId) -> bool {
     }
 }
 
-/// Returns the partitions that a request changes, unless it brings them back after a failure.
+/// Returns the partitions that a request changes, if the request must wait for pending fast
+/// failovers. Requests that repair a failure, such as a failover or a recovery, need not wait.
 fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<PartitionId> {
     let can_wait = match &sent.permit.plan.origin {
         Origin::Finding { .. } => false,

@@ -21,17 +21,20 @@ use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, Scene, Violation};
 /// An open plan must have an outcome after this time.
 const INTENT_OPEN_MAX: Duration = Duration::from_secs(60);
 
-/// The same for a part of a change, because a failover waits for it.
+/// An open plan that is part of a change must have an outcome after this time. The limit is short,
+/// because a failover has to wait for the plan.
 const CHANGE_INTENT_OPEN_MAX: Duration = Duration::from_secs(3);
 
-/// How long a failover may wait for a step without a response: for one read-back and a commit.
+/// How long a failover may be held up by another plan's step that got no response. Tanist needs
+/// this time to read the step's partitions back once, and for a commit.
 const GIVE_WAY_MAX: Duration = Duration::from_millis(1200);
 
-/// A new process is unfenced and reached by the nodes this soon after it has begun to read the
-/// metadata log.
+/// Within this time after a restarted broker begins to read the metadata log, Kafka has unfenced it
+/// and the Tanist nodes reach it.
 const STARTUP_MAX: Duration = Duration::from_secs(3);
 
-/// How often a partition may be moved and given back for each fault.
+/// For each fault of a broker: how often a partition's leadership may be moved away, and how often
+/// it may be given back.
 const MOVES_MAX: u32 = 2;
 const FAILBACKS_MAX: u32 = 1;
 
@@ -81,7 +84,8 @@ fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
         // This kind makes no claim about the broker.
         FindingKind::Unknown => false,
         FindingKind::BrokerRecovering if is_starting => false,
-        // These two say what writes wait for. That can be true of a broker without a fault.
+        // These two findings only say that writes wait because of the broker. That can be true of a
+        // broker without a fault.
         FindingKind::WritesStuck if leads_blocked_partition(scene, finding.broker) => false,
         FindingKind::SlowFollower if holds_writes_back(scene, finding.broker) => false,
         _ => is_broker_healthy(scene, finding.broker),
@@ -158,7 +162,8 @@ impl Checks {
             return;
         };
 
-        // A later finding also fulfils the earlier ones.
+        // The deadlines are in order. A finding that meets a later deadline also meets the earlier
+        // ones.
         let found = expected
             .deadlines
             .iter()
@@ -173,8 +178,8 @@ impl Checks {
         }
     }
 
-    /// Checks that no gray failure is taken for another, and that no broker is blamed for the fault
-    /// of another.
+    /// Checks S12: if Tanist is certain of a broker's gray failure, that broker must have a fault
+    /// that can cause this kind of failure.
     pub(super) fn check_gray_finding(
         &mut self,
         scene: Scene<'_>,
@@ -219,13 +224,15 @@ impl Checks {
         broker: BrokerId,
     ) -> Result<(), Violation> {
         self.count_check("S13");
-        // The last response can be one ping older than the fault.
+        // Tanist counts the silence from the broker's last response, which can be one ping older
+        // than the fault. So allow half a second.
         let began_before = scene
             .now
             .minus(ISOLATE_AFTER)
             .plus(Duration::from_millis(500));
 
-        // It can hang for one fault after another, and can recover while the plan is committed.
+        // Any fault counts at either time: the broker can hang through several faults in a row, and
+        // can recover while the plan is being committed.
         let is_faulty_at = |at| {
             scene
                 .fault_history
@@ -310,7 +317,8 @@ impl Checks {
                     .is_some_and(|deadline| deadline.kinds.contains(&kind))
             };
 
-            // If the trio itself had a fault since, L1 sets the time limits.
+            // If the trio itself has had a fault since the broker's fault began, the deadline is
+            // dropped. Check L1 sets the time limits then.
             let undisturbed = scene.fault_history.trio_changed_at < expected.started_at;
             // Once Kafka has fenced the broker, a warning about its lag is no longer needed.
             let needs_no_warning = next(FindingKind::MetadataLagging) && !is_active(scene, *broker);
@@ -319,7 +327,8 @@ impl Checks {
 
             // Tanist reports nothing about a broker in maintenance.
             let is_ignored = self.maintenance.contains_key(broker);
-            // New leaders are a harmless reason for the signs of a gray failure.
+            // A change of leaders can cause the signs of a gray failure too, so Tanist need not
+            // report one in time after such a change.
             let is_gray = expected
                 .deadlines
                 .iter()
@@ -386,8 +395,9 @@ impl Checks {
         }
 
         self.count_check("L4");
-        // A plan is open until the brokers show its result. Metadata stays late if the delay ends
-        // after it was written.
+        // A plan stays open until the brokers show its result, so the limit grows with their
+        // metadata delay. Keep the longest delay seen: a change that was written during the delay
+        // still arrives late after the fault has ended.
         let late = self
             .metadata_delay_of_open_intents
             .max(scene.kafka.truth().metadata_delay_max());
@@ -395,7 +405,8 @@ impl Checks {
 
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
             Some((_, plan)) if matches!(plan.origin, Origin::Change { .. }) => {
-                // Elections are read back from brokers, also over a slow connection.
+                // Tanist reads the result of an election back from the brokers, so a slow
+                // connection extends the limit too.
                 let elects = plan
                     .steps
                     .iter()
@@ -433,7 +444,8 @@ impl Checks {
     }
 
     pub(super) fn check_lost_records(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
-        // This finds the elections that may explain a loss, so it comes first.
+        // This call comes first, because it notes the unclean elections that may explain lost
+        // records below.
         self.check_stated_losses(scene)?;
 
         let truth = scene.kafka.truth();
@@ -470,7 +482,7 @@ impl Checks {
         let (count, most) = match plan.origin {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
-            // It moves no leader.
+            // This plan moves no leader.
             Origin::UnwantedRemoval { .. } => return Ok(()),
             // Operators may undo and change as often as they like.
             Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return Ok(()),
@@ -563,8 +575,8 @@ fn has_lost_all_followers(scene: Scene<'_>, leader: BrokerId) -> bool {
             .any(|id| truth.isr(id) == Some(&[leader]))
 }
 
-/// Returns whether a leader with `replica.lag.time.max.ms=5000` has dropped this follower by
-/// itself. That is as fast as Tanist.
+/// Returns whether a leader with `replica.lag.time.max.ms=5000` has removed this follower from the
+/// ISR by itself. With that setting, Kafka is as fast as Tanist's detection.
 fn was_dropped_by_kafka_first(scene: Scene<'_>, follower: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     let mut partitions = truth.partitions().filter_map(|id| truth.partition(id));
@@ -592,7 +604,8 @@ pub(crate) fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool
         })
 }
 
-/// Returns whether writes to a broker wait, although enough replicas are in the ISR.
+/// Returns whether the broker leads a partition whose writes are blocked, although its ISR has at
+/// least `min.insync.replicas` members.
 fn leads_blocked_partition(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     truth.write_outages(scene.now).any(|outage| {
@@ -602,7 +615,8 @@ fn leads_blocked_partition(scene: Scene<'_>, broker: BrokerId) -> bool {
     })
 }
 
-/// Returns whether writes wait for records that a broker lacks, and that another follower has.
+/// Returns whether this broker holds up a partition's `acks=all` writes: it is in the ISR, and
+/// lacks records that another in-sync follower has.
 fn holds_writes_back(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     truth.write_outages(scene.now).any(|outage| {

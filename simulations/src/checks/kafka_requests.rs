@@ -189,7 +189,8 @@ impl Checks {
             .iter()
             .find(|step| step.number == sent.step);
 
-        // The actuator does not check this again, so add the time since it received the step.
+        // The actuator does not check the metadata lag again before it sends, so allow for the time
+        // since it received the step.
         let step_age = scene.now.since(sent.step_started_at);
         let is_lagging = |target: BrokerId| {
             truth
@@ -234,10 +235,11 @@ impl Checks {
                 .filter_map(|entry| entry.replicas.as_deref())
                 .collect();
             let is_right = match (planned, lists.as_slice()) {
-                // Stops a reassignment that this request has started.
+                // An entry without replicas cancels a reassignment that the fast failover has
+                // started.
                 (Some(_), []) => continue,
-                // Kafka has refused the request, and an ordinary reorder follows. It keeps every
-                // replica.
+                // Kafka has refused the fast failover, and Tanist sends an ordinary reorder
+                // instead. That keeps every replica.
                 (Some(planned), [all]) if *all == planned.new_replicas => continue,
                 (Some(planned), [in_sync, other, all]) => {
                     *all == planned.new_replicas
@@ -343,12 +345,13 @@ fn is_replaced_from_elr(scene: Scene<'_>, broker: BrokerId, id: PartitionId) -> 
             .any(|member| truth.is_operational(*member))
 }
 
-/// Returns whether Kafka would keep the broker active: it runs, and it has read the metadata log
-/// for so long that Tanist cannot have current data that says otherwise. This is the sum of all
-/// ages that such data may have.
+/// Returns whether Kafka would keep the broker active, and Tanist must know that. The broker must
+/// run, and must have read the metadata log for longer than any of Tanist's data can be old. That
+/// age is the sum of all delays on the way from a reading to a request.
 ///
-/// A new active controller resets this time, as all brokers have to find it first. If the trio has
-/// had a fault, a slow process, disk or link may delay data up to [`AFTEREFFECTS_MAX`].
+/// The broker's time of reading restarts with a new active controller, because all brokers have to
+/// find it first. If the trio has had a fault, a slow process, disk or link may delay data up to
+/// [`AFTEREFFECTS_MAX`].
 fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     let policy = scene.policy;
@@ -753,8 +756,8 @@ mod tests {
     #[test]
     fn putting_an_unsynced_replica_first_is_a_violation() {
         let mut cluster = TestCluster::new();
-        // Another check looks at whether b2 reads the metadata log. A recent fault of the trio
-        // keeps it quiet here.
+        // Another check would fail because b2 does not read the metadata log. That check is skipped
+        // after a recent fault of the trio, so pretend that there was one.
         cluster.troubles.trio_changed_at = Timestamp(42_000_000);
         assert_eq!(cluster.put_first([2, 1, 3], cluster.now), None);
         // Kafka removes b2 from the ISR between 37 s and 41 s, when its session of 9 s has expired.

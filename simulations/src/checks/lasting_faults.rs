@@ -13,8 +13,8 @@ use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Origin, PlanDigest, Step};
 
-/// How long a written partition may refuse writes without a plan or a paging alert. Tanist gives a
-/// planned restart 50 s.
+/// How long a partition with producers may refuse writes while Tanist neither runs a plan for it
+/// nor pages a person. Tanist gives a planned restart 50 s.
 const UNATTENDED_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct LastingFaults {
 }
 
 impl FaultHistory {
-    /// Notes which lasting faults a finding names.
+    /// Marks the broker's ongoing faults that this finding reports.
     pub(crate) fn note_finding(&mut self, finding: &Finding, now: Timestamp) {
         for fault in &mut self.of_brokers {
             if fault.broker == finding.broker
@@ -48,7 +48,8 @@ fn is_named(fault: FaultKind, finding: FindingKind) -> bool {
 }
 
 impl Checks {
-    /// Checks S14 and S15 when the actuator receives a step.
+    /// Checks a step when the actuator receives it. The step must not elect a broker whose reported
+    /// fault lasts (S14), or isolate a broker that still fetches (S15).
     pub(super) fn check_step_against_faults(
         &mut self,
         scene: Scene<'_>,
@@ -69,7 +70,8 @@ impl Checks {
 
         if let Action::Isolate { broker } = step.action {
             self.count_check("S15");
-            // A broker can recover while the plan is committed.
+            // A broker can recover while the plan is being committed, too late for Tanist to
+            // notice.
             let has_just_changed = scene
                 .fault_history
                 .last_changes
@@ -84,8 +86,8 @@ impl Checks {
             }
         }
 
-        // The first step of a failback moves the canary partition, which shows whether the fault
-        // lasts.
+        // The first step of a failback may elect a faulty broker: it moves only the canary
+        // partition, to find out whether the fault lasts.
         if returns_leadership && step.number == 1 {
             return Ok(());
         }
@@ -136,7 +138,8 @@ impl Checks {
             && !incidents.any(|incident| incident.broker == broker)
     }
 
-    /// Checks L10. Unlike L7, it asks whether writes work, whatever Kafka's metadata shows.
+    /// Checks L10: no partition with producers refuses writes for long without a plan or a paging
+    /// alert. Unlike L7, this asks whether writes really work, whatever Kafka's metadata shows.
     pub(super) fn check_refused_writes(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
         let before = std::mem::take(&mut self.lasting_faults.unattended_since);
@@ -153,7 +156,8 @@ impl Checks {
                 .unwrap_or_default()
                 .iter()
                 .any(|broker| self.maintenance.contains_key(broker));
-            // The records of the last burst still wait in the pause after it.
+            // Producers may write in bursts. A partition that refused writes at the last check
+            // still counts during a pause, because the last burst's records still wait.
             let has_writes = truth.is_written(id) || before.contains_key(&id);
             if !has_writes
                 || is_planned_work
@@ -202,8 +206,8 @@ impl Checks {
         }
     }
 
-    /// Returns whether leaders have changed since this time, or a change has not ended before
-    /// it. Both are harmless reasons for the signs of a gray failure.
+    /// Returns whether any partition has changed its leader, or a change was still open, at or
+    /// after `since`. Both can cause the signs of a gray failure on a healthy broker.
     pub(crate) fn is_disturbed_since(&self, since: Timestamp) -> bool {
         self.changes
             .values()
@@ -215,8 +219,8 @@ impl Checks {
     }
 }
 
-/// Returns whether a broker still has a fault that Tanist reported before the plan. One that only
-/// fails to fetch can lead.
+/// Returns whether a broker must not be elected, because it still has a fault that Tanist reported
+/// before it made the plan. A broker that only fails to fetch from others can lead.
 fn cannot_lead(scene: Scene<'_>, broker: BrokerId) -> bool {
     scene
         .fault_history
@@ -229,8 +233,8 @@ fn cannot_lead(scene: Scene<'_>, broker: BrokerId) -> bool {
         })
 }
 
-/// Returns whether only clients cannot reach the leader of a partition. Tanist misses that
-/// (`docs/limits.md`).
+/// Returns whether a partition's leader is cut off from clients, but not from Tanist. Tanist misses
+/// such a fault (`docs/limits.md`).
 fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
     let Some(leader) = scene.kafka.truth().leader(id) else {
         return false;
@@ -247,13 +251,14 @@ fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
     })
 }
 
-/// Returns whether a paging alert reports partitions in trouble, all brokers, or one of this
-/// partition.
+/// Returns whether an active paging alert covers this partition. That is an alert about partitions,
+/// about a broker with a replica of this one, or about all brokers being down.
 fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
     let replicas = truth.replicas(id).unwrap_or_default();
     let names: Vec<String> = replicas.iter().map(ToString::to_string).collect();
-    // While a broker works, a paging alert about all of them would send people the wrong way.
+    // The alert that no broker responds counts only if it is true. While a broker works, it would
+    // mislead people.
     let are_all_down = !truth
         .registrations()
         .keys()

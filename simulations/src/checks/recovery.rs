@@ -16,16 +16,19 @@ use super::{Checks, Scene, Violation};
 
 #[derive(Debug, Default)]
 pub(super) struct Recoveries {
-    /// The approved recoveries whose elections were sent, by the epoch without a leader.
+    /// The approved recoveries whose unclean elections were sent, by the partition and the leader
+    /// epoch in which it had no leader.
     sent: BTreeMap<(PartitionId, LeaderEpoch), PartitionRecovery>,
-    /// What Kafka has made of them.
+    /// The unclean elections that Kafka has carried out for approved recoveries.
     elections: Vec<UncleanElection>,
-    /// Also counts the elections of other tools.
+    /// How many of Kafka's unclean elections have been checked, including those that other tools
+    /// asked for.
     elections_checked: usize,
 }
 
 impl Recoveries {
-    /// Returns whether exactly these records were missing from the leader of an approved recovery.
+    /// Returns whether an approved recovery explains these lost records: its new leader lacked
+    /// exactly this range.
     pub(super) fn explain_range(&self, lost: &LostRange) -> bool {
         self.elections.iter().any(|election| {
             lost.partition == election.partition
@@ -117,8 +120,9 @@ impl Checks {
     }
 }
 
-/// Returns what is wrong about the choice of the best replica, or about the loss of the elected
-/// one.
+/// Describes a false statement in a recovery's plan, if there is one. Either another replica has
+/// more acknowledged records than the chosen one, or the stated loss of the elected replica is
+/// wrong.
 fn wrong_statement(recovery: &PartitionRecovery, election: &UncleanElection) -> Option<String> {
     let id = recovery.partition;
     let chosen = recovery.best.replica.broker;

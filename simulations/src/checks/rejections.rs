@@ -1,5 +1,5 @@
-//! Checks that Tanist does not do by itself what a person has rejected, and that a rejected
-//! failover does not hold back that of another fault (S6).
+//! Check S6: Tanist does not do by itself what a person has rejected. And a failover that was
+//! rejected for one fault does not hold back the failover for another fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,8 @@ use tanist_model::failover::ruling::Objection;
 
 use super::{BrokerFault, Checks, Scene, Violation};
 
-/// Tanist has found a fault after this time. Until then, a person can reject without knowing of it.
+/// Tanist finds a fault within this time. A person who rejects a plan sooner after the fault began
+/// may not know of the fault.
 const FOUND_WITHIN: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
@@ -31,7 +32,8 @@ pub(super) struct Rejections {
     demotions: BTreeMap<Option<IncidentId>, BTreeSet<BrokerId>>,
 }
 
-/// Plans that ask the same question can have different partitions.
+/// What a person is asked to approve. A rejection applies to all plans that ask the same question,
+/// even if they have different partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Question {
     FailOver(BrokerId),
@@ -61,7 +63,8 @@ impl Checks {
                     rejections.rejected_kinds.extend(plan.failed_brokers());
                 }
             }
-            // The fault may have been that of another broker, so its end is not in this one's history.
+            // Tanist sees the broker as recovered, which ends the rejection. The fault history may
+            // not show that end, because the real fault can have been another broker's.
             Body::BrokerChanged {
                 broker,
                 transition: Transition::Recovered | Transition::Cleared(_),
@@ -82,7 +85,7 @@ impl Checks {
                     DecidedAction::AwaitApproval { .. } => {
                         rejections.plans.insert(digest, plan.clone());
                     }
-                    // With an undo, a person takes the rejection of a failback back.
+                    // A person who asks for an undo withdraws an earlier rejection of the failback.
                     DecidedAction::Act { .. } if matches!(plan.origin, Origin::Undo { .. }) => {
                         if let Some(broker) = broker {
                             rejections.rejected_at.remove(&Question::FailBack(broker));
@@ -102,7 +105,8 @@ impl Checks {
 }
 
 impl Rejections {
-    /// With a demotion, a person takes the rejection of a failover back.
+    /// Withdraws the rejection of a broker's failover once a person's demotion of that broker may
+    /// run.
     fn note_change(&mut self, record: &AuditRecord, change: &ChangeRecord) {
         let may_run = match change {
             ChangeRecord::Requested {
@@ -148,8 +152,9 @@ impl Rejections {
         Ok(())
     }
 
-    /// Only some faults can be told apart for certain: a broker between which and the others no
-    /// records are replicated still responds and has a working disk.
+    /// Checks that a rejection for one fault does not hold back the failover for a clearly
+    /// different one. Only two groups can be told apart for certain: replication faults, in which
+    /// the broker still responds and has a working disk, and all other faults.
     fn check_held_plan(
         &self,
         scene: Scene<'_>,
@@ -188,7 +193,8 @@ fn have_faults_changed(broker: BrokerId, rejected_at: Timestamp, scene: Scene<'_
         .collect();
 
     match faults.as_slice() {
-        // This is the rejected fault, however shortly before the rejection it has begun.
+        // The broker's only fault is the one that the person has rejected the failover for, even if
+        // it began just before the rejection.
         [only] if only.began_at <= rejected_at => only.ended_at.is_some(),
         _ => faults
             .iter()
@@ -196,7 +202,8 @@ fn have_faults_changed(broker: BrokerId, rejected_at: Timestamp, scene: Scene<'_
     }
 }
 
-/// Returns nothing for a plan that a person has asked for.
+/// Returns the questions that a person answers by rejecting this plan. A plan that a person has
+/// asked for has none.
 fn questions_of(plan: &Plan) -> Vec<Question> {
     match (&plan.origin, plan.isolated_broker()) {
         (Origin::Finding { .. }, Some(broker)) => vec![Question::Isolate(broker)],

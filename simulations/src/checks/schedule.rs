@@ -23,7 +23,7 @@ pub(super) struct CheckSchedule {
     next_sample: Timestamp,
     /// How much of the Raft log each node had applied at the last check.
     applied: BTreeMap<NodeId, RaftIndex>,
-    /// Since when each node has had waiting inputs at every check.
+    /// For each node, since when every check has found unprocessed inputs in its queue.
     backlog_since: BTreeMap<NodeId, Timestamp>,
 }
 
@@ -44,7 +44,7 @@ impl CheckSchedule {
             self.backlog_since.remove(&node);
             return None;
         }
-        // The wait may have begun right after the last check.
+        // The inputs may have been queued right after the last check, so count from then.
         let since = *self
             .backlog_since
             .entry(node)

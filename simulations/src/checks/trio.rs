@@ -21,27 +21,29 @@ const TWO_LEADERS_MAX: Duration = Duration::from_secs(5);
 /// receives at most this many inputs per broker in a second.
 const REQUESTS_MAX_PER_BROKER: usize = 60;
 
-/// Requests on a connection without responses: a plan is read back every 100 ms for 5 s, and an
-/// incident may have several plans and failbacks.
+/// Limit of the requests that wait on a connection that gets no responses. A plan is read back
+/// every 100 ms for 5 s, and an incident may have several plans and failbacks.
 const REQUESTS_MAX_PER_CONNECTION: usize = 400;
 
-/// Readings of the metadata lag. A node keeps those of about 2 s, and each takes at least 4 ms.
+/// Limit of a node's stored readings of the brokers' lag in the metadata log. A node keeps the
+/// readings of about 2 s, and each takes at least 4 ms.
 const READINGS_MAX: usize = 512;
 
 /// Limit of Raft inputs that wait for the disk (`queue_inputs_max`).
 const INPUTS_MAX: usize = 4_096;
 
-/// Log entries since the last snapshot. A snapshot is due after 2,000 entries
-/// (`snapshot_each_entries`). Before it is done, an append of 1 MiB (5,000 entries of 200 bytes)
-/// and everything that waits for the disk may follow.
+/// Limit of the Raft log entries since the last snapshot. A snapshot is due after 2,000 entries
+/// (`snapshot_each_entries`). Before it is done, the log can still grow by an append of 1 MiB
+/// (5,000 entries of 200 bytes), and by all inputs that wait for the disk.
 const ENTRIES_AFTER_SNAPSHOT_MAX: usize = 12_000;
 
-/// Log entries on disk. 10,000 stay behind the snapshot (`keep_entries`). The log is cut once it is
-/// a tenth longer, at a checkpoint every 5 s.
+/// Limit of the Raft log entries on disk. A node keeps 10,000 entries that its snapshot already
+/// covers (`keep_entries`). It cuts the log at a checkpoint, every 5 s, once there are a tenth
+/// more.
 const LOG_ENTRIES_MAX: usize = 13_000 + ENTRIES_AFTER_SNAPSHOT_MAX;
 
-/// Open incidents for each broker. Each has one pending approval, and operators may ask for another
-/// plan.
+/// Limit of the open incidents and of the pending approvals, per broker. Each incident has one
+/// pending approval, and operators may ask for another plan.
 const INCIDENTS_MAX_PER_BROKER: usize = 4;
 const ALERTS_MAX: usize = 10_000;
 
@@ -53,8 +55,9 @@ const REQUESTS_MAX: usize = 1_024;
 /// `crates/controller/src/failover/review.rs`).
 const REVIEW_REQUESTS_MAX: usize = 64;
 
-/// Audit records that wait for the current batch. A new decision round only starts when no batch is
-/// pending, and it writes a few records for each broker.
+/// Limit of the audit records that wait until the current batch is committed, per broker. A new
+/// decision round only starts when no batch is pending, and it writes a few records for each
+/// broker.
 const RECORDS_MAX_PER_BROKER: usize = 8;
 
 impl Checks {
@@ -111,7 +114,8 @@ impl Checks {
         }
     }
 
-    /// Compares the replicated state of these nodes with all nodes that have applied equally much.
+    /// Checks that each of these nodes has the same replicated state as all nodes that have applied
+    /// the Raft log up to the same index.
     pub(super) fn compare_states(
         &mut self,
         scene: Scene<'_>,
@@ -207,8 +211,8 @@ impl Checks {
             .saturating_mul(seconds)
     }
 
-    /// Checks that two healthy nodes that reach each other have a leader in time, and not two for
-    /// long.
+    /// Checks that the trio elects a leader in time once two healthy nodes reach each other, and
+    /// that it does not have two leaders for long.
     pub(super) fn check_leadership(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let now = scene.now;
         let (healthy, leaders) = if scene.is_trio_healthy() {

@@ -1,5 +1,5 @@
-//! The records of one partition that a consumer has read and that producers had acknowledged. Finds
-//! out which of them are lost.
+//! Tracks which records of one partition a consumer has read, and which were acknowledged to
+//! producers. Finds out which of them are lost.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +34,8 @@ pub(super) struct ConsumedLog {
 }
 
 impl ConsumedLog {
-    /// Returns the offset to read from. It repeats the last record, to see whether it is still
-    /// there.
+    /// Returns the offset of the next fetch. The consumer reads its last record again, to see
+    /// whether that record is still there.
     pub(super) fn fetch_offset(&self) -> Offset {
         Offset(self.end.0.saturating_sub(1))
     }
@@ -46,8 +46,8 @@ impl ConsumedLog {
         *newest = at.max(*newest);
     }
 
-    /// Adds what the leader of this epoch returned from [`Self::fetch_offset`] on. Returns lost
-    /// records.
+    /// Adds the records that the leader of epoch `by` returned from [`Self::fetch_offset`] on.
+    /// Returns the records that turn out to be lost.
     pub(super) fn add_fetched(
         &mut self,
         by: LeaderEpoch,
@@ -65,8 +65,8 @@ impl ConsumedLog {
         losses
     }
 
-    /// The log ends before the last record that was read, so that record is lost. Starts again from
-    /// the beginning.
+    /// Handles a leader whose log ends before the last record that the consumer has read. Returns
+    /// that record as lost, and starts to read from the beginning again.
     pub(super) fn truncate(&mut self) -> Option<RecordLoss> {
         let at = self.fetch_offset();
         let loss =

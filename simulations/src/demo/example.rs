@@ -1,8 +1,8 @@
 //! The first failure of the demo, which happens by itself: a broker dies, and starts again when the
 //! comparison is over.
 //!
-//! With two dead brokers, too few replicas are left for any failover. So the faults of visitors
-//! wait for this one.
+//! With two dead brokers, too few replicas are left for any failover. So a fault that a visitor
+//! injects is postponed until the first broker is in sync again.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use tanist_model::basics::ids::BrokerId;
 
 const VICTIM: BrokerId = BrokerId(2);
 
-/// An example whose broker is not in sync again yet.
+/// The state of the demo's automatic first failure, until the killed broker is in sync again.
 #[derive(Debug, Default)]
 pub(super) struct Example {
-    /// The commands for the faults that visitors have asked for meanwhile.
+    /// The commands for the faults that visitors have asked for during the example. They run when
+    /// it is over.
     waiting: Vec<String>,
     in_sync_for: Duration,
 }
@@ -31,7 +32,8 @@ impl Demo {
         lines
     }
 
-    /// Returns the broker that the fault of a visitor waits for.
+    /// Returns the broker that the example has killed, if a visitor's fault is postponed until that
+    /// broker is in sync again.
     pub(super) fn awaited_broker(&self) -> Option<BrokerId> {
         self.example
             .as_ref()
@@ -48,8 +50,8 @@ impl Demo {
         )]))
     }
 
-    /// Starts the broker again when that is due, and injects the waiting faults when it is in sync.
-    /// `span` has passed since the last call. Returns what happened.
+    /// Restarts the example's broker when that is due, and injects the postponed faults once the
+    /// broker is in sync. `span` is the time since the last call. Returns what happened.
     pub(super) fn continue_example(&mut self, span: Duration) -> Vec<String> {
         let (Some(example), Some(race)) = (&mut self.example, &self.race) else {
             return Vec::new();

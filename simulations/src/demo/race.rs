@@ -17,12 +17,12 @@ pub enum WritePause {
     None,
     Ongoing(Duration),
     Over(Duration, TimeSource),
-    /// It ended only because somebody repaired the broker.
+    /// Writes work again, but only because somebody repaired the broker.
     UntilRepaired(Duration, TimeSource),
 }
 
-/// Where the time of a pause comes from. As soon as the incident has a definite figure, the demo
-/// says the same as `tanist why`.
+/// Where the demo takes the length of a write pause from. It uses the simulator's measurement until
+/// Tanist's incident has a definite figure, and then shows the same figure as `tanist why`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeSource {
     Simulator,
@@ -41,7 +41,8 @@ impl WritePause {
         }
     }
 
-    /// Gives a pause that has ended this time. A calculation does not say when the repair came.
+    /// Replaces the length of a pause that has ended. A pause that a repair has ended takes no
+    /// calculated length, because the calculation does not know when the repair came.
     fn with_time(self, time: Duration, source: TimeSource) -> Self {
         match self {
             Self::Over(..) => Self::Over(time, source),
@@ -59,11 +60,12 @@ pub struct Race {
     pub kind: FaultKind,
     pub broker: BrokerId,
     pub is_repaired: bool,
-    /// Whether other faults were there already. The times then say little about this one.
+    /// Whether other faults were active when this one began. The measured pauses then say little
+    /// about this fault.
     pub has_other_faults: bool,
     /// With Tanist, and with Kafka alone.
     pub pauses: [WritePause; 2],
-    /// What the incident of this fault says so far.
+    /// What this fault has cost so far, according to Tanist's incident.
     pub(super) cost: Option<Cost>,
     /// The leaders before the fault.
     pub(super) leaders: BTreeMap<PartitionId, Option<BrokerId>>,
@@ -106,7 +108,8 @@ impl Race {
         )
     }
 
-    /// Stores the times of a single fault. Those that a repair has cut short replace no whole ones.
+    /// Stores the write pauses in `results`, unless other faults were active too. Pauses that a
+    /// repair has cut short do not replace a stored result that ended without a repair.
     pub(super) fn record(&self, results: &mut BTreeMap<&'static str, [WritePause; 2]>) {
         let name: &'static str = self.kind.into();
         let is_whole = |pauses: &[WritePause; 2]| matches!(pauses, [_, WritePause::Over(..)]);
@@ -130,7 +133,8 @@ impl Race {
             }
         }
 
-        // If Tanist has not seen all of the outage, the simulator's times are the fairer pair.
+        // Use Tanist's own figures only if it has seen the whole outage. Otherwise the simulator's
+        // two measurements make a fairer comparison.
         if let Some(cost) = self.cost
             && let Some(time) = cost.writes.definite()
         {

@@ -18,7 +18,8 @@ use tanist_text::render::IncidentStory;
 #[derive(Debug, Clone)]
 pub struct DemoView {
     pub race: Option<Race>,
-    /// The broker that must be in sync again before the fault of a visitor begins.
+    /// The broker that the demo's first failure has killed, if a visitor's fault is postponed until
+    /// it is in sync again.
     pub awaited_broker: Option<BrokerId>,
     /// With Tanist, and with Kafka alone.
     pub clusters: [DemoCluster; 2],
@@ -52,7 +53,7 @@ pub struct DemoBroker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartitionState {
     Serves,
-    /// It has another leader than before the fault.
+    /// The partition accepts writes, but has another leader than before the fault.
     ServesElsewhere,
     RefusesWrites,
 }

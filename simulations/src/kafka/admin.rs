@@ -108,8 +108,9 @@ impl Kafka {
         );
     }
 
-    /// Returns the controller's response. If the controller has changed meanwhile, the forwarding
-    /// broker sends the request again, although it has already taken effect.
+    /// Sends the controller's response back towards the client. If the active controller has
+    /// changed meanwhile, the forwarding broker sends the request again instead, although it has
+    /// already taken effect.
     pub(super) fn return_response(
         &mut self,
         epoch: super::events::QuorumEpoch,
@@ -226,7 +227,8 @@ impl Kafka {
         Ok((Reply::PartitionResults(outcomes).into(), records))
     }
 
-    /// Keeps what each replica has, because the followers will cut their logs.
+    /// Records an unclean election for the checks, with the number of acknowledged records that
+    /// each replica has. That must be noted now, because the followers will truncate their logs.
     fn note_unclean_election(&mut self, index: PartitionIndex, next: &PartitionState) {
         let (Some(partition), Some(leader)) = (self.partition(index), next.leader) else {
             return;
@@ -289,8 +291,9 @@ impl Kafka {
         change.map(|state| (index, state)).ok_or(refusal)
     }
 
-    /// Computes every change from the present state and commits all of them together. So if a
-    /// partition occurs twice, its second change only replaces the fields that it sets.
+    /// Executes the reassignments of one request. Computes every change from the present state and
+    /// commits all of them together. So if a partition occurs twice, its second change only
+    /// replaces the fields that it sets.
     fn reassign(
         &mut self,
         reassignments: &[Reassignment],
@@ -608,7 +611,8 @@ impl Kafka {
             topic.min_isr = min_isr;
         }
 
-        // The model applies settings at once, so a slow broker must not name the old value.
+        // The model applies settings at once. So also update the outdated metadata of slow brokers,
+        // or they would report the old value.
         for broker in self.brokers.values_mut() {
             if !broker.metadata_delay.is_zero()
                 && let Some(view) = &mut broker.stale_view

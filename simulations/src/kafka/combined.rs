@@ -137,8 +137,8 @@ impl Kafka {
             return Connectivity::Open;
         }
 
-        // The thread that writes the metadata log also learns about elections. If the log hangs,
-        // the broker keeps asking the controller that was active before.
+        // On a combined node, the thread that writes the metadata log also learns about controller
+        // elections. If that log hangs, the broker keeps asking the previous active controller.
         let missed_election = |broker: &&Broker| {
             self.metadata_log_hangs(id) && broker.last_metadata_fetch < self.controller_active_since
         };
@@ -149,7 +149,7 @@ impl Kafka {
         }
     }
 
-    /// Returns whether a process cannot continue in the metadata log because of its disk.
+    /// Returns whether a broker's process is stuck in the metadata log because of a faulty disk.
     ///
     /// A broker does not flush this log, so it notices a stalled device only when the file system
     /// blocks. A voter flushes each record, so it notices within 0.5 s.

@@ -25,7 +25,8 @@ pub struct FetchedRecords {
     pub high_watermark: Offset,
     /// The start offset of each leader epoch between the requested offset and the high watermark.
     pub epochs: Vec<(Offset, LeaderEpoch)>,
-    /// Single records in this range, at most [`Response::FETCH_RECORDS_MAX`].
+    /// The records in this range that came from individual produce requests, and so have an ID. At
+    /// most [`Response::FETCH_RECORDS_MAX`].
     pub records: Vec<(Offset, RecordId)>,
 }
 

@@ -10,14 +10,16 @@ use tanist_model::basics::time::Timestamp;
 #[derive(Debug)]
 pub(super) enum ModelEvent {
     ControllerTask(QuorumEpoch, ControllerTask),
-    /// The controllers elect one of themselves, unless the active one works again.
+    /// The controllers elect a new active controller, unless the present one works again.
     ElectController,
     /// A controller has started and follows the quorum.
     ControllerStarted(ControllerId, u64),
     BrokerTask(BrokerId, IncarnationId, BrokerTask),
-    /// Concerns the traffic that a topic has had since this time.
+    /// A burst of writes to a topic begins or ends. The time says when the topic's traffic was set;
+    /// the event is dropped if the traffic has been replaced since.
     BurstBeginsOrEnds(TopicId, Timestamp),
-    /// A broker with the fault `lag` fetches. The fault outlasts its process.
+    /// A broker with the fault `lag` sends a fetch. The event names no process, because the fault
+    /// outlasts a restart.
     SendLateFetch(BrokerId),
     ConnectArrived(Socket),
     RequestArrived(Socket),
@@ -48,10 +50,12 @@ pub(super) enum BrokerTask {
     /// The broker has applied the oldest batch in `unapplied_metadata`. The number is its
     /// `metadata_read_session`: if it has changed, the task is dropped.
     ApplyMetadata(u64),
-    /// Followers on this broker have fetched all missing records, or what their quotas allow.
+    /// Followers on this broker that are catching up have fetched all missing records, or as many
+    /// as their replication quotas allow.
     ContinueCatchUp,
     SendIsrChanges,
-    /// The broker's fetches show leaders that it has caught up but is not in their ISR.
+    /// The broker's fetches tell leaders that it has caught up, so that they can add it to their
+    /// ISRs.
     AnnounceCaughtUp,
     CheckFollowerLag,
     /// The in-sync followers get the newest records.
@@ -65,8 +69,8 @@ pub(super) enum BrokerTask {
 }
 
 impl BrokerTask {
-    /// Returns whether this task can change which clients are served. Tasks that only send
-    /// something to the controller cannot: the resulting metadata change is an event of its own.
+    /// Returns whether this task can change which partitions serve clients. A task that only sends
+    /// a request to the controller cannot: the resulting metadata change is an event of its own.
     pub(super) fn may_change_availability(&self) -> bool {
         match self {
             Self::FinishStartup

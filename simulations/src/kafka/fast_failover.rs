@@ -1,5 +1,5 @@
-//! What the simulated cluster knows about fast failovers: which broker holds one, and what became
-//! of one that ran late.
+//! Tracks fast failovers in the simulated cluster: which broker has one that it can still forward,
+//! and whether one that ran late has begun to remove a replica.
 
 use super::Kafka;
 use super::fault::{Fault, FaultKind};
@@ -8,30 +8,32 @@ use super::state::{Connection, ConnectionState, Socket};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 
-/// A fast failover that has begun to remove a replica of a partition, because another one had left
-/// the ISR.
+/// A fast failover that ran late, after a further replica had left the partition's ISR. Its
+/// reassignment could then not complete at once, and has begun to remove a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LateFailover {
     pub call: CallId,
     pub cancel: Cancel,
-    /// Since when Kafka would accept a cancel. For that, the partition needs a replica in sync.
+    /// Since when Kafka would accept a cancel of the reassignment. It does so only while the
+    /// partition has an in-sync replica.
     pub cancellable_since: Option<Timestamp>,
 }
 
-/// What has become of the cancel behind a fast failover.
+/// Tanist sends a request that cancels the reassignment right behind each fast failover. This says
+/// what has become of that cancel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cancel {
     NotWritten,
-    /// It was next on the connection when the failover ran.
+    /// The cancel was the next request on the connection when the failover ran.
     OnItsWay,
-    /// The client had closed the connection.
+    /// No cancel followed, and the client had closed the connection.
     Dropped,
-    /// The ISR was empty.
+    /// Kafka has refused the cancel, because the ISR was empty.
     Refused,
 }
 
-/// Returns the partitions of a fast failover, which names each of them several times. Other
-/// requests have none.
+/// Returns the partitions of a request if it is a fast failover, and nothing for other requests. A
+/// fast failover is recognised by naming each partition several times.
 pub fn failover_partitions(request: &Request) -> impl Iterator<Item = PartitionId> {
     let entries = if let Request::Reassign { reassignments, .. } = request {
         reassignments.as_slice()
@@ -71,7 +73,8 @@ impl Connection {
 }
 
 impl Kafka {
-    /// Starts the fault that waits for a fast failover at this server, if the request is one.
+    /// If the request is a fast failover, starts the fault that is armed for that moment on this
+    /// broker, such as `hang-at-failover`.
     pub(super) fn start_fault_at_failover(&mut self, endpoint: Endpoint, request: &ClusterRequest) {
         let Endpoint::Broker(id) = endpoint else {
             return;
@@ -97,7 +100,8 @@ impl Kafka {
         }
     }
 
-    /// Notes the removals that a request has just begun, or has failed to cancel.
+    /// Notes the replica removals that a fast failover has just begun, and those that a cancel has
+    /// failed to stop.
     pub(super) fn note_late_failovers(&mut self, socket: Socket, request: &ClusterRequest) {
         let Some(request) = shared(request) else {
             return;

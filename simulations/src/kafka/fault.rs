@@ -65,7 +65,8 @@ pub enum Direction {
     Both,
 }
 
-/// The name of a fault in its text is the name of the variant, such as `client-cut`.
+/// What goes wrong in a fault. In the text of a fault, the kind is the variant's name in kebab
+/// case, such as `client-cut`.
 #[derive(
     Debug,
     Clone,
@@ -85,7 +86,8 @@ pub enum FaultKind {
     Kill,
     /// SIGTERM, a controlled shutdown. Healing starts the process again.
     Terminate,
-    /// SIGSTOP. Healing sends SIGCONT. Scenarios in bug reports may call it after the signal.
+    /// SIGSTOP. Healing sends SIGCONT. The name `stop` is accepted too, because scenarios in bug
+    /// reports may use it.
     #[strum(to_string = "hang", serialize = "stop")]
     Hang,
     /// Client listeners reset their connections and refuse new ones.
@@ -126,7 +128,8 @@ pub enum FaultKind {
     /// [`Self::Hang`], from the moment when a fast failover arrives at the target. Only simulated
     /// clusters have this fault.
     HangAtFailover,
-    /// [`Self::ControllerCut`], from that moment. Only simulated clusters have this fault.
+    /// [`Self::ControllerCut`], from the moment when a fast failover arrives at the target. Only
+    /// simulated clusters have this fault.
     CutAtFailover,
     /// All log directories of the target are cordoned, from Kafka 4.3 on. Only simulated clusters
     /// have this fault.
@@ -234,7 +237,8 @@ impl FaultKind {
         matches!(self, Self::Kill | Self::DiskFail)
     }
 
-    /// Returns the fault that begins when a fast failover arrives, if this one waits for that.
+    /// Returns the fault that this one turns into when a fast failover arrives. `None` for faults
+    /// that begin at once.
     pub(crate) fn at_failover(self) -> Option<Self> {
         match self {
             Self::HangAtFailover => Some(Self::Hang),
@@ -261,7 +265,8 @@ impl FaultKind {
         same_listener && self.affected_property() == other.affected_property()
     }
 
-    /// Names the property that the fault sets, by the first fault that does.
+    /// Returns a name for the property of the target that this fault sets. Faults that set the same
+    /// property, such as `disk-freeze` and `disk-stall`, return the same name.
     fn affected_property(self) -> &'static str {
         match self {
             Self::ClientFreeze(..) => "client-cut",
@@ -341,8 +346,8 @@ struct Parameters<'a> {
 }
 
 impl Parameters<'_> {
-    /// Sets parameters from text. Rejects those that the fault does not have. Otherwise the user
-    /// would get another fault than the text says.
+    /// Sets parameters from the words of a fault's text. Rejects a parameter that this kind of
+    /// fault does not have: ignoring it would give the user a different fault than the text says.
     fn parse<'a>(
         mut self,
         mut words: impl Iterator<Item = &'a str>,
@@ -373,7 +378,7 @@ impl Parameters<'_> {
             }
         }
 
-        // Only these two have no default.
+        // The duration and the bytes per second have no default, so the text must have set them.
         if self.span.is_some() || self.bytes_per_s.is_some() {
             Err(self.unexpected(""))
         } else {

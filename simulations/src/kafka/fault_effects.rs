@@ -135,7 +135,8 @@ impl Kafka {
         self.heal_fault_of_controller(kind, target);
     }
 
-    /// Changes a broker's state, then updates what it reads, leads and follows.
+    /// Changes a broker's state. Then updates whether it reads the metadata log, and which
+    /// followers of its partitions can fetch.
     fn change_broker(&mut self, id: BrokerId, change: impl FnOnce(&mut super::state::Broker)) {
         let indexes = self.hosted(id);
         self.append_all_writes_until_now(&indexes);

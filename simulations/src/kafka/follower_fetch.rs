@@ -24,8 +24,8 @@ impl Kafka {
             && self.brokers.get(&source.broker).is_some_and(gives)
     }
 
-    /// Updates which followers can fetch. Those that can fetch again have caught up after a delay
-    /// from `range` and the time to fetch the missing records.
+    /// Updates which followers of these partitions can fetch. A follower that can fetch again will
+    /// have caught up after a delay from `range` plus the time to fetch its missing records.
     pub(super) fn update_fetching(&mut self, indexes: &[PartitionIndex], range: timing::Range) {
         let mut beginning: BTreeMap<BrokerId, (Vec<PartitionIndex>, u64)> = BTreeMap::new();
         for index in indexes {
@@ -41,7 +41,8 @@ impl Kafka {
             {
                 match (follower.fetch_state, self.can_fetch(partition, follower)) {
                     (FetchState::Idle, true) => {
-                        // Records that a quota holds back are counted when they are fetched.
+                        // Leave out the missing records of a throttled follower. The time for them
+                        // is added later, fetch by fetch.
                         let free = |source: &&Replica| {
                             !self.is_throttled(partition, follower.broker, source)
                         };
@@ -90,8 +91,8 @@ impl Kafka {
         }
     }
 
-    /// Ends the catch-up of followers on this broker whose time has come, or fetches what their
-    /// quotas allow.
+    /// Continues the catch-up of this broker's followers. Those that are due have now caught up,
+    /// and throttled ones fetch as much as their quotas allow.
     pub(super) fn continue_catch_up(&mut self, id: BrokerId) {
         let now = self.now;
         self.update_steady_traffic();
@@ -172,7 +173,8 @@ impl Kafka {
         }
     }
 
-    /// Truncates the follower's log to what the leader has too, then fetches the next records.
+    /// Truncates the follower's log where it diverges from the leader's, then fetches the next
+    /// records.
     fn fetch_part(&mut self, index: PartitionIndex, id: BrokerId, leader: BrokerId, records: u64) {
         let Some(partition) = self.partition_mut(index) else {
             return;

@@ -2,8 +2,9 @@
 //! (`NodeToControllerRequestThread`).
 //!
 //! A broker looks for another controller only if this connection fails, or if the controller says
-//! that it is no longer active. A controller on a lost host does neither, so an election does not
-//! end the wait. The model treats every hung controller like one on a lost host.
+//! that it is no longer active. A controller on a lost host does neither, so forwarded requests
+//! keep waiting for it even after another controller is elected. The model treats every hung
+//! controller like one on a lost host.
 
 use super::Kafka;
 use super::state::ProcessState;
@@ -14,7 +15,8 @@ use tanist_model::basics::time::Timestamp;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ForwardingConnection {
     controller: ControllerId,
-    /// `None` until a request has to wait.
+    /// When the broker gives up on this connection. `None` until a request has to wait for a silent
+    /// controller.
     times_out_at: Option<Timestamp>,
 }
 
@@ -34,7 +36,8 @@ impl Kafka {
         if let Some(connection) = &mut broker.forwarding
             && is_silent(connection.controller)
         {
-            // The time counts from the first request, not from the fault.
+            // The timeout counts from the first request to the silent controller, not from the
+            // start of its fault.
             let request_ends_at = self.now.plus(self.settings.controller_socket_timeout);
             if self.now < *connection.times_out_at.get_or_insert(request_ends_at) {
                 return false;

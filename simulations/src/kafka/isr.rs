@@ -29,7 +29,8 @@ impl Partition {
 
         let lags = |member: &BrokerId| match self.replica(*member) {
             Some(follower) => {
-                // A former leader can have as many records as this one, but others.
+                // Compare the contents too: a former leader's log can be as long as this leader's,
+                // but hold different records.
                 follower.fetch_state != FetchState::CaughtUp
                     && (follower.log.end() != own.log.end()
                         || follower.log.common_records(&own.log) < own.log.end())
@@ -37,8 +38,8 @@ impl Partition {
                         .caught_up_at
                         .is_none_or(|at| now.since(at) > lag_max)
             }
-            // The broker has not created this replica yet. Its time starts when the leader was
-            // elected.
+            // The follower's broker has not created this replica yet. Its lag counts from the
+            // election of the leader.
             None => own.log.end() != 0 && own.caught_up_at.is_none_or(|at| now.since(at) > lag_max),
         };
 
@@ -88,8 +89,8 @@ impl Kafka {
             return;
         }
 
-        // The writes come first: while a change is pending, no throttle holds back the follower
-        // that is about to join.
+        // Append the clients' writes up to now before the pending ISR changes are taken. While a
+        // change is pending, no throttle holds back the follower that is about to join.
         for index in broker.pending_isr_changes.clone() {
             self.append_writes_until_now(index);
         }
@@ -210,7 +211,8 @@ impl Kafka {
         let now = self.now;
         let lag_max = self.settings.replica_lag_max;
         for index in self.hosted(id) {
-            // The constant writes of clients only matter for partitions with lagging followers.
+            // Skip partitions in which all ISR members fetch. None of them can lag, so the clients'
+            // steady writes need not be appended.
             if !self.leads(index, id)
                 || self
                     .partition(index)

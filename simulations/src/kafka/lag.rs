@@ -4,7 +4,8 @@
 //! follower lacks the newest `acks=1` records.
 //!
 //! A follower outside the ISR, or with a new leader, catches up without the delay. Kafka would hold
-//! the high watermark back until it has, so it never joins without all committed records.
+//! the high watermark back until the follower has caught up, so it never joins the ISR without all
+//! committed records.
 
 use super::events::{BrokerTask, ModelEvent};
 use super::state::{FetchState, Partition, PartitionIndex, Replica};
@@ -12,7 +13,7 @@ use super::{Kafka, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
 use tanist_model::basics::time::Timestamp;
 
-/// What the response to a fetch contains of one partition.
+/// One partition's part of the response to a lagging follower's fetch.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FetchedRecords {
     index: PartitionIndex,
@@ -46,8 +47,9 @@ impl Kafka {
             .collect()
     }
 
-    /// Returns until when a leader acknowledges no `acks=all` write, because a late follower has
-    /// just had all records and waits for its first late response. `None` if that is over by `at`.
+    /// Returns until when a leader acknowledges no `acks=all` write because a follower has just
+    /// begun to lag. That follower had all records, and now waits for its first delayed fetch
+    /// response. `None` if no such pause lasts until `at`.
     pub(super) fn stalled_by_lag_until(
         &self,
         partition: &Partition,
@@ -64,7 +66,7 @@ impl Kafka {
             .max()
     }
 
-    /// Lets a broker whose fault has just begun fall behind from now on.
+    /// Starts the fault `lag`: from now on, the broker's followers fall behind their leaders.
     pub(super) fn begin_lag(&mut self, id: BrokerId) {
         let now = self.now;
         for index in self.hosted(id) {
@@ -78,8 +80,9 @@ impl Kafka {
         self.send_late_fetch(id);
     }
 
-    /// Lets a broker fetch what its leaders have now. The first fetch after the end of the fault is
-    /// the last one, and gets its response at once.
+    /// Sends a lagging broker's fetch, whose response has the leaders' present records and arrives
+    /// after the lag. Schedules the next fetch too. Once the fault has ended, one last fetch gets
+    /// its response at once.
     pub(super) fn send_late_fetch(&mut self, id: BrokerId) {
         let Some(lag) = self.brokers.get(&id).map(|broker| broker.lag) else {
             return;

@@ -17,7 +17,8 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::metadata::{self, BrokerState, ClusterMetadata, Registration};
 
-/// If more changes wait for a broker that cannot read the log, they are merged.
+/// The most batches of metadata changes that are queued for a broker that cannot read the log.
+/// Beyond that, they are merged.
 const UNAPPLIED_BATCHES_MAX: usize = 64;
 
 impl Kafka {
@@ -129,8 +130,8 @@ impl Kafka {
         self.recent_states.drop_expired(self.now);
     }
 
-    /// Keeps the current metadata as the view of each broker that will not see the next change in
-    /// time.
+    /// Saves a copy of the current metadata for each broker that will learn of the next change
+    /// late. Such a broker responds from this copy meanwhile.
     ///
     /// Brokers that read the log have a change within [`timing::METADATA_DELAY`]. The model treats
     /// this as immediate, because a copy of the metadata for each change would be expensive.
@@ -215,7 +216,8 @@ impl Kafka {
         } else if !broker.metadata_delay.is_zero()
             && let Some(view) = &mut broker.stale_view
         {
-            // Later batches can be seconds away, and must not hide this one.
+            // Show this batch in the broker's outdated metadata now. That copy is dropped only
+            // after the last queued batch, which can be seconds away.
             let view = Arc::make_mut(view);
             for (index, state) in &batch.changes {
                 if let Some(partition) = self.partitions.get(index.0)
@@ -335,7 +337,8 @@ impl Kafka {
         Arc::clone(&self.metadata)
     }
 
-    /// If a caller still holds the metadata, it is copied first.
+    /// Brings the cached metadata up to date. If a caller still holds the old value, it is copied
+    /// first.
     fn update_metadata(&mut self) {
         if self.changed_partitions.is_empty() && !self.brokers_or_topics_changed {
             return;
@@ -404,7 +407,8 @@ impl Kafka {
         all
     }
 
-    /// Clients never learn that a broker shuts down and, before 4.0, not why a broker is missing.
+    /// Returns a broker's state as clients see it. They never learn that a broker is shutting down.
+    /// Before Kafka 4.0, they also cannot tell a fenced broker from an unregistered one.
     fn state_for_clients(&self, state: BrokerState) -> BrokerState {
         match state {
             BrokerState::Fenced | BrokerState::Unregistered if self.version == Version::V3_9 => {

@@ -490,8 +490,8 @@ pub(super) fn network_path(connection_id: ConnectionId) -> NetworkPath {
 }
 
 impl ClusterRequest {
-    /// Returns the name of the variant. Its number would change the delays whenever somebody adds
-    /// a variant.
+    /// Returns the name of the request's variant, from which its random delays are derived. Using
+    /// the variant's number would change the delays whenever somebody adds a variant.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Shared(request) => request.into(),

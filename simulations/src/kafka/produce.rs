@@ -10,7 +10,8 @@ use super::state::{DelayedProduce, DiskState, LostRange, PartitionIndex, Socket}
 use super::{Kafka, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 
-/// The most single records that are remembered for a partition. The oldest are dropped first.
+/// How many records from individual produce requests a partition remembers by their ID. The oldest
+/// are dropped first.
 const KEPT_RECORDS_MAX: usize = 4096;
 
 impl Kafka {
@@ -226,8 +227,9 @@ impl Kafka {
         }
     }
 
-    /// Updates the log that was acknowledged with `acks=all`. If an earlier leader had acknowledged
-    /// other records at these offsets, they are lost.
+    /// Notes that a leader has acknowledged its `log` up to the offset `newest` with `acks=all`. If
+    /// an earlier leader had acknowledged different records at these offsets, those are recorded as
+    /// lost.
     pub(super) fn note_acknowledged(&mut self, index: PartitionIndex, log: &Log, newest: u64) {
         let now = self.now;
         let Some(partition) = self.partition_mut(index) else {

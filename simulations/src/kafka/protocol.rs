@@ -25,7 +25,7 @@ use tanist_model::failover::observation::LogEndOffset;
 /// The sender of a request. Each Tanist node has its own listener on the brokers; all others share
 /// the clients' listener.
 ///
-/// Add a new variant at the end, because the delays depend on its number.
+/// Add a new variant at the end, because the random delays are derived from each variant's number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Client {
     Node(NodeId),
@@ -103,8 +103,8 @@ pub enum ClusterRequest {
     /// broker leads, as replica ID -1 does.
     ListOffsets(Vec<PartitionId>),
     DescribeLogDirs,
-    /// The throttles of the broker and of all topics, and `min.insync.replicas`. It takes the time
-    /// for this many topics.
+    /// `DescribeConfigs` for the throttles of the broker and of all topics, and for
+    /// `min.insync.replicas`. `topics` only sets how long the broker works on it.
     DescribeConfigs {
         topics: usize,
     },
@@ -145,7 +145,7 @@ pub enum ClusterRequest {
         partition: PartitionId,
         acks: Acks,
         record: RecordId,
-        /// Additional records without a name that come first in the batch.
+        /// How many filler records without a `RecordId` come first in the batch.
         preceding_records: u32,
         /// The leader responds with `RequestTimedOut` after this time, but the record stays in its
         /// log.
@@ -203,7 +203,7 @@ impl From<Reply> for Response {
 }
 
 impl Response {
-    /// The most single records that the response to one fetch lists.
+    /// The most records that the response to one fetch lists by their ID.
     pub const FETCH_RECORDS_MAX: usize = 500;
 }
 

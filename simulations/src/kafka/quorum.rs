@@ -94,8 +94,8 @@ impl Kafka {
             ProcessState::Running => {
                 controller.following_since = Some(now);
 
-                // A leader that restarts has resigned (`QuorumState.initialize`), even if the
-                // others have not elected its successor yet.
+                // An active controller that restarts has resigned (`QuorumState.initialize`), even
+                // if the others have not elected its successor yet.
                 if self.active_controller == Some(id) {
                     self.active_controller = None;
                 }

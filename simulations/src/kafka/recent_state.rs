@@ -9,15 +9,16 @@ use super::partition_change::PartitionState;
 use super::state::PartitionIndex;
 use tanist_model::basics::time::Timestamp;
 
-/// Tanist sends a step within 1 s of its last look at the cluster, so 10 s cover even a late
-/// request.
+/// How long former states are kept. Tanist sends a step within 1 s of its last look at the cluster,
+/// so 10 s cover even a late request.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct RecentStates {
     /// The former states of each partition and the times until which they were valid, oldest first.
     states: BTreeMap<PartitionIndex, VecDeque<(Timestamp, Arc<PartitionState>)>>,
-    /// The same times for all partitions together, oldest first. Expired states are at the front.
+    /// When each former state ended, for all partitions together and oldest first. Expired states
+    /// are at the front.
     expiry_order: VecDeque<(Timestamp, PartitionIndex)>,
     /// From when until when a broker used outdated metadata, ordered by the end. An entry is kept
     /// only if it starts before all later entries.
@@ -96,8 +97,8 @@ impl RecentStates {
             .map(|(_, state)| state.as_ref())
     }
 
-    /// Returns the age of the oldest metadata that a broker used after `since`, or `since` if none
-    /// was older.
+    /// Returns the time from which the oldest metadata dates that any broker still used after
+    /// `since`. Returns `since` if none was older.
     pub(super) fn oldest_stale_view(&self, since: Timestamp) -> Timestamp {
         // The first entry that ended after `since` is also the oldest of them.
         let first = self

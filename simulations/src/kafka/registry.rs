@@ -14,9 +14,9 @@ use tanist_model::basics::ids::{BrokerEpoch, BrokerId};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IsrRemoval {
-    /// It is fenced or shuts down cleanly.
+    /// The broker is fenced or shuts down cleanly.
     Fenced,
-    /// It has returned after an unclean shutdown, so records may be missing from its log.
+    /// The broker has returned after an unclean shutdown, so records may be missing from its log.
     UncleanShutdown,
     Unregistered,
 }
@@ -207,8 +207,9 @@ impl Kafka {
         }
     }
 
-    /// Changes `cordoned.log.dirs`. Only the broker's heartbeats tell the controller (KIP-1066), so
-    /// nothing changes while it is dead. The model lets any other broker tell it at once.
+    /// Changes `cordoned.log.dirs`. The controller learns of it only from the broker's heartbeats
+    /// (KIP-1066), so nothing changes while the broker is dead. In the model, a live broker tells
+    /// the controller at once.
     pub(super) fn set_cordon(&mut self, id: BrokerId, is_wanted: bool) {
         let Some(broker) = self.brokers.get_mut(&id) else {
             return;
@@ -227,7 +228,8 @@ impl Kafka {
             .metadata_position(id)
             .map_or(0, |position| position.log_end_offset.0);
 
-        // Otherwise Kafka responds with STALE_BROKER_EPOCH, and the broker keeps trying.
+        // The heartbeat must have the registered broker epoch. Otherwise Kafka responds with
+        // STALE_BROKER_EPOCH, and the broker keeps trying.
         let Some(registration) = self
             .registrations
             .get_mut(&id)
@@ -312,8 +314,9 @@ impl Kafka {
         Some(records)
     }
 
-    /// Returns the new state of every partition whose ISR contains the broker. Except after
-    /// fencing, this includes partitions whose ELR contains it.
+    /// Returns the new state of every partition whose ISR contains the broker, with the broker
+    /// removed. Unless the reason is a fence, this includes partitions whose ELR contains the
+    /// broker.
     pub(super) fn changes_without(
         &self,
         id: BrokerId,
@@ -345,7 +348,7 @@ impl Kafka {
     }
 
     /// Asks the controller whether a broker in controlled shutdown may exit. It may once all active
-    /// brokers have read that it no longer leads.
+    /// brokers have read the metadata records that move its leaderships away.
     pub(super) fn request_shutdown(&mut self, id: BrokerId) {
         let again = self.now.plus(self.settings.heartbeat_interval);
         let Some(broker) = self.brokers.get(&id) else {

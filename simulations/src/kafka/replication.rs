@@ -149,8 +149,8 @@ impl Kafka {
         let acknowledged_by_leader =
             whole_records(&mut partition.partial_records.1, flow.acks_one_per_s, span);
 
-        // A follower can have stopped after it had replicated the record that waits. The clients'
-        // next one shows that it lags.
+        // A follower can stop fetching after it has replicated the last unacknowledged record. All
+        // logs are then equally long, which hides its lag until the clients write one more record.
         let log_end_offset =
             |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
         let hides_a_lag = !all
@@ -285,8 +285,9 @@ impl Kafka {
         Some((leader, epoch))
     }
 
-    /// Returns an old leader that still takes records from its connected clients, because it does
-    /// not read the metadata log. The model leaves out the moment that other leaders need.
+    /// Returns a replaced leader that still takes records from its connected clients, because it
+    /// does not read the metadata log. The model ignores the short time that a healthy leader needs
+    /// to learn of its replacement.
     pub(super) fn deposed_leader(&self, partition: &Partition) -> Option<BrokerId> {
         partition
             .replicas
@@ -440,8 +441,8 @@ impl Kafka {
         self.check_isr_expansion(index, id);
     }
 
-    /// Followers outside the ISR may have caught up before the leader heard that they had left it.
-    /// Their next fetch shows this.
+    /// Asks for an ISR change if a follower outside the ISR has caught up. It may have done so
+    /// before the leader learned that it had left the ISR. In Kafka, its next fetch shows this.
     fn check_isr_expansion(&mut self, index: PartitionIndex, leader: BrokerId) {
         let Some(partition) = self.partition(index) else {
             return;

@@ -90,7 +90,8 @@ impl Kafka {
         );
     }
 
-    /// Responds to a request whose work grows with the cluster.
+    /// Responds to a request whose cost grows with the size of the cluster, and adds `work` to the
+    /// broker's CPU time.
     fn respond_with_reading(
         &mut self,
         socket: Socket,
@@ -109,7 +110,8 @@ impl Kafka {
         );
     }
 
-    /// Returns each broker's CPU time so far for the responses that grow with the cluster.
+    /// Returns each broker's CPU time so far for the requests whose cost grows with the size of the
+    /// cluster.
     pub fn reading_work(&self) -> Vec<Duration> {
         self.brokers
             .values()

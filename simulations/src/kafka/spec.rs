@@ -40,7 +40,8 @@ pub struct TopicSpec {
     pub min_isr: Option<u16>,
     /// Writes to each partition that are computed instead of simulated as single requests.
     pub write_rate: WriteRate,
-    /// Clients write only to this many partitions, the last ones. `None` means all.
+    /// If set, clients write only to the last this many partitions of the topic. `None` means all
+    /// partitions.
     pub written_partitions: Option<u32>,
     /// `None` means that clients write steadily.
     pub bursts: Option<Bursts>,
@@ -50,7 +51,8 @@ pub struct TopicSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Traffic {
     pub rate: WriteRate,
-    /// How many partitions get these records, the last ones. `None` means all.
+    /// If set, clients write only to the last this many partitions of the topic. `None` means all
+    /// partitions.
     pub busy: Option<u32>,
     /// `None` means that clients write steadily.
     pub bursts: Option<Bursts>,
@@ -109,7 +111,7 @@ impl Version {
             .map(|(_, version)| version)
     }
 
-    /// Returns what its brokers say about themselves.
+    /// Returns the release that brokers of this version report to clients.
     pub fn release(self) -> KafkaRelease {
         match self {
             Self::V3_9 => KafkaRelease::V3_9,
@@ -146,7 +148,8 @@ pub struct Settings {
     /// `controller.socket.timeout.ms`: how long a broker waits for the response to a forwarded
     /// request.
     pub controller_socket_timeout: Duration,
-    /// `socket.connection.setup.timeout.ms`: how long it waits for a connection to a controller.
+    /// `socket.connection.setup.timeout.ms`: how long a broker waits for a connection to a
+    /// controller.
     pub connection_setup_timeout: Duration,
     pub min_isr: u16,
     /// The feature `eligible.leader.replicas.version`.

@@ -53,27 +53,29 @@ pub(super) struct Broker {
     pub(super) replication_frozen: Option<Direction>,
     /// Whether it cannot fetch from other leaders.
     pub(super) is_fetching_frozen: bool,
-    /// How much later than usual it replicates the records of partitions in whose ISR it is.
+    /// The delay of the fault `lag`: how much later than usual this broker replicates records as an
+    /// in-sync follower.
     pub(super) lag: Duration,
     pub(super) controller_link: Connectivity,
     /// The last heartbeat could not be sent, because the link was cut or no controller was active.
     pub(super) heartbeat_overdue: bool,
-    /// `None` until the process forwards a request.
+    /// The connection on which the broker forwards requests to the controller. `None` until its
+    /// process forwards one.
     pub(super) forwarding: Option<ForwardingConnection>,
     /// `None` while the broker cannot read the metadata log.
     pub(super) reading_metadata_since: Option<Timestamp>,
-    /// The position when the broker last started or stopped reading.
+    /// The broker's offset in the metadata log when it last started or stopped reading.
     pub(super) metadata_read_to: u64,
     pub(super) last_metadata_fetch: Timestamp,
-    /// Counts how often the broker has started reading again.
+    /// Counts how often the broker has resumed reading the metadata log.
     pub(super) metadata_read_session: u64,
     /// How much longer than usual the broker takes to use a change of the metadata.
     pub(super) metadata_delay: Duration,
-    /// Its CPU time so far for the responses that grow with the cluster.
+    /// The broker's CPU time so far for the requests whose cost grows with the size of the cluster.
     pub(super) reading_work: Duration,
     /// Whether its settings cordon all its log directories.
     pub(super) wants_cordon: bool,
-    /// Whether it has told the controller so.
+    /// Whether the broker has told the controller that its log directories are cordoned.
     pub(super) is_cordoned: bool,
     /// The fault that begins when a fast failover arrives here.
     pub(super) fault_at_failover: Option<super::fault::FaultKind>,
@@ -135,7 +137,8 @@ pub(super) struct PathState {
     pub(super) denied: Option<DeniedRequests>,
     /// Every new connection is closed, as if the broker had too many.
     pub(super) closes_new_connections: bool,
-    /// A connection that the broker refuses is accepted and closed.
+    /// Whether a proxy stands before the listener. It accepts and closes each connection that the
+    /// broker would refuse.
     pub(super) has_proxy: bool,
 }
 
@@ -175,7 +178,7 @@ pub(super) struct BrokerRegistration {
     pub(super) incarnation: IncarnationId,
     pub(super) fence: FenceState,
     pub(super) shutdown: ControlledShutdown,
-    /// On the active controller's clock.
+    /// When the broker's last heartbeat arrived, on the active controller's clock.
     pub(super) last_heartbeat: Timestamp,
     /// The offset that the broker's last heartbeat reported.
     pub(super) metadata_read_to: u64,
@@ -234,15 +237,15 @@ pub(super) struct Partition {
     /// The log up to the last record that was acknowledged with `acks=all`.
     pub(super) acknowledged_log: Log,
     pub(super) unreplicated: Vec<UnreplicatedRange>,
-    /// The lost `acks=1` records that a follower had replicated.
+    /// How many of the lost `acks=1` records a follower had replicated.
     pub(super) lost_although_replicated: u64,
     /// The `acks=1` records that old leaders have acknowledged after another one was elected.
     pub(super) acknowledged_after_election: u64,
-    /// Single records from clients, by offset and leader epoch.
+    /// The IDs of the records from individual produce requests, by offset and leader epoch.
     pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,
-    /// The rate at this moment. It is zero between two bursts.
+    /// How fast clients write at this moment. It is zero between two bursts.
     pub(super) write_rate: WriteRate,
-    /// Its recent values, oldest first, each with the time at which it began.
+    /// The recent values of `write_rate`, oldest first, each with the time at which it began.
     pub(super) write_rates: Vec<(Timestamp, WriteRate)>,
     pub(super) written_until: Timestamp,
     /// Fractions of steadily written records, in millionths: `acks=all`, then `acks=1`.
@@ -256,7 +259,8 @@ pub struct RemovedReplica {
     pub broker: BrokerId,
     /// How many replicas the partition had before.
     pub had: usize,
-    /// `None` if no fast failover has begun the removal, or if it has removed the replica at once.
+    /// The late fast failover that began the removal. `None` if there was none, or if a fast
+    /// failover removed the replica at once.
     pub cause: Option<super::fast_failover::LateFailover>,
 }
 
@@ -275,13 +279,13 @@ pub(super) struct Replica {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FetchState {
-    /// It has no leader to fetch from, or cannot reach it.
+    /// The replica has no leader to fetch from, or cannot reach its leader.
     Idle,
-    /// It fetches and will have caught up at this time.
+    /// The follower fetches, and will have caught up at this time.
     CatchingUp(Timestamp),
-    /// It lags, and a quota lets it continue at this time.
+    /// The follower lags, and a replication quota lets it fetch again at this time.
     Throttled(Timestamp),
-    /// It has all records and gets new ones as they are written.
+    /// The follower has all records, and gets new ones as they are written.
     CaughtUp,
 }
 
@@ -308,12 +312,12 @@ pub(super) struct Connection {
     pub(super) id: super::protocol::ConnectionId,
     pub(super) opened_by: CallId,
     pub(super) state: ConnectionState,
-    /// On the way to the server, or held up on the path.
+    /// Requests on the way to the server, or held up by a frozen path.
     pub(super) in_flight: VecDeque<(CallId, ClusterRequest)>,
-    /// At the server, but not started.
+    /// Requests that have reached the server, which has not started on them.
     pub(super) received: VecDeque<(CallId, ClusterRequest)>,
     pub(super) serving: Option<(CallId, ClusterRequest)>,
-    /// Sent by the server, but held up on the path.
+    /// Responses that the server has sent, but that a frozen path holds up.
     pub(super) held_responses: Vec<(CallId, Box<Response>)>,
     pub(super) last_request_arrival: Timestamp,
     pub(super) last_delivery: Timestamp,
@@ -350,7 +354,8 @@ pub struct UncleanElection {
     pub leader: BrokerId,
     /// The offset after the last record that was acknowledged with `acks=all`.
     pub acknowledged_end: u64,
-    /// The highest one of all replicas. Records with `acks=1` move it beyond `acknowledged_end`.
+    /// The highest high watermark of all replicas. Records with `acks=1` move it beyond
+    /// `acknowledged_end`.
     pub high_watermark: u64,
     /// How many of the records before `acknowledged_end` each replica has.
     pub kept_records: BTreeMap<BrokerId, u64>,

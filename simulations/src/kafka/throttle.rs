@@ -66,8 +66,8 @@ struct Quota {
 }
 
 impl Quota {
-    /// Returns when the next fetch can start, or `None` if there is no limit. By then, the rate
-    /// allows all bytes that still count.
+    /// Returns when the quota allows the next fetch, or `None` if there is no limit. That is when
+    /// the bytes in the quota's window no longer exceed its rate.
     fn next_fetch_at(&self, now: Timestamp) -> Option<Timestamp> {
         let left = self.bytes_per_s?.saturating_sub(self.steady_bytes_per_s);
         let mut counted = self.fetched.iter().peekable();
@@ -207,8 +207,9 @@ impl Kafka {
             None
         };
 
-        // A follower throttles itself only while it is behind the high watermark, or does not know
-        // that yet in a new epoch (`RemoteLeaderEndPoint.shouldFollowerThrottle`).
+        // A follower throttles itself only while it is behind the high watermark, or while it
+        // cannot tell that yet because the leader epoch is new
+        // (`RemoteLeaderEndPoint.shouldFollowerThrottle`).
         let epoch = leader.applied_state.leader_epoch;
         let has_fetched = partition
             .replica(follower)
@@ -306,8 +307,8 @@ impl Kafka {
         }
     }
 
-    /// Returns how much a follower may fetch now. Each fetch has a limit for one partition and one
-    /// for all partitions.
+    /// Returns how much a follower may fetch of this partition now. Each fetch has a size limit per
+    /// partition, and another for all its partitions together.
     pub(super) fn fetch_allowance(
         &self,
         index: PartitionIndex,

@@ -48,9 +48,10 @@ pub const ADMIN_PER_RECORD: Duration = Duration::from_micros(30);
 /// From a new metadata record to a broker that has fetched it. Measured: brokers have a new record
 /// within 25–60 ms.
 pub const METADATA_DELAY: Range = millis(8, 45);
-/// The same for 3.9. These brokers fetch a record as fast, but learn that it is committed only with
-/// the next record or when their fetch times out after [`METADATA_FETCH_WAIT`] (fixed by KIP-1166).
-/// Recorded: 70 of 759 views were more than 0.3 s old.
+/// From a new metadata record until a broker of Kafka 3.9 uses it. These brokers fetch a record as
+/// fast as newer ones, but learn that it is committed only with the next record or when their fetch
+/// times out after [`METADATA_FETCH_WAIT`] (fixed by KIP-1166). Recorded: 70 of 759 views were more
+/// than 0.3 s old.
 pub(super) const METADATA_DELAY_3_9: Range = millis(8, 500);
 /// The time between two `NoOpRecord`s: `metadata.max.idle.interval.ms`.
 pub(super) const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
@@ -64,8 +65,8 @@ pub(super) const OBSERVER_SESSION_TIMEOUT: Duration = Duration::from_secs(300);
 /// partitions accept writes after 0.95 s and 2,000 after 5.0 s. Most of this time goes into syncing
 /// checkpoints.
 pub const LEADER_CHANGE_WORK: Duration = Duration::from_micros(2_100);
-/// A broker's work for each other change of a partition. Measured: a reorder before the fence adds
-/// 0.23 s for 500 partitions and 1.6 s for 2,000.
+/// A broker's work for each change of a partition that brings no new leader or epoch. Measured: a
+/// reorder before the fence adds 0.23 s for 500 partitions and 1.6 s for 2,000.
 pub(super) const OTHER_CHANGE_WORK: Duration = Duration::from_micros(550);
 /// From the election of a leader to a follower's first fetch from it. Measured: `acks=all` works
 /// 0.05–0.2 s after a fence with six partitions.
@@ -91,9 +92,9 @@ pub(super) const NEXT_FETCH: Duration = Duration::from_millis(10);
 /// A quota counts what was fetched within this time: `replication.quota.window.num` windows of 1 s.
 /// Measured: with 20 kB/s, a record of 900 kB is fetched every 11.1 s.
 pub(super) const QUOTA_WINDOW: Duration = Duration::from_secs(11);
-/// How long a quota seems to have been counting when the first fetch is made. Fitted to
-/// measurements with six records of 900 kB: they take 3.2 s with 1 MB/s (three at once, then one
-/// per second) and 31 s with 100 kB/s (after 8, 12, 20, 23 and 31 s).
+/// A replication quota allows a burst at first, as if it had already been measuring for this long
+/// at the first fetch. Fitted to measurements with six records of 900 kB: they take 3.2 s with 1
+/// MB/s (three at once, then one per second) and 31 s with 100 kB/s (after 8, 12, 20, 23 and 31 s).
 pub(super) const QUOTA_HEAD_START: Duration = Duration::from_millis(1_500);
 /// What idle fetches cost a quota (`KafkaApis.sizeOfThrottledPartitions`): about 100 bytes every
 /// 500 ms. Estimate.
@@ -102,8 +103,8 @@ pub(super) const IDLE_FETCH_BYTES_PER_S: u64 = 200;
 /// `acks=all` takes 2–6 ms. Recorded: 6.7–7.4 ms through librdkafka, including its own work
 /// (BENCHMARKS.md at commit 6fc9f8e1).
 pub const REPLICATE: Range = millis(1, 4);
-/// How long before its death a leader still acknowledges `acks=1` records that no follower fetches
-/// in time. It is the middle of [`REPLICATE`].
+/// A killed leader has acknowledged the `acks=1` records of this last span before its death, but no
+/// follower has fetched them. The value is the middle of [`REPLICATE`].
 pub(super) const UNREPLICATED_BEFORE_KILL: Duration = Duration::from_micros(2_500);
 /// From a leader's decision to change the ISR to the controller's record. Estimate.
 pub const ISR_CHANGE_REQUEST: Range = millis(5, 25);
@@ -171,7 +172,8 @@ pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// `QuorumController.maybeFenceStaleBrokerPeriodNs`. Recorded: a dead broker is fenced after
 /// 7.2–10.0 s with a timeout of 9 s, and after 2.6–3.4 s with 3 s.
 pub const CHECKS_PER_SESSION: u32 = 8;
-/// From one check to the next after the controller has fenced a broker. Each check fences only one.
+/// How soon the controller looks for expired sessions again after it has fenced a broker. Each
+/// check fences only one broker.
 pub(super) const SESSION_RECHECK: Duration = Duration::from_millis(10);
 /// How often a leader looks for lagging followers within `replica.lag.time.max.ms`
 /// (`ReplicaManager`, task `isr-expiration`). Recorded: with a limit of 5 s, they are removed after

@@ -40,8 +40,8 @@ impl Partition {
 }
 
 impl Kafka {
-    /// Replaces the traffic of a topic. Traffic in bursts begins with one. Does nothing if there is
-    /// no such topic.
+    /// Replaces the traffic of a topic. If the new traffic comes in bursts, the first burst begins
+    /// now. Does nothing if there is no such topic.
     pub fn set_traffic(&mut self, now: Timestamp, id: TopicId, traffic: Traffic) {
         self.advance(now);
         self.start_traffic(id, traffic);

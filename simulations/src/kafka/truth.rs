@@ -137,7 +137,8 @@ impl Truth<'_> {
             .map(String::as_str)
     }
 
-    /// Returns all settings that were changed in this way.
+    /// Returns the owner and name of each setting that was changed with `IncrementalAlterConfigs`
+    /// or when its topic was created.
     pub fn changed_settings(&self) -> impl Iterator<Item = (SettingOwner, &str)> {
         let stored = self.kafka.stored_settings.iter();
         stored.flat_map(|(owner, settings)| settings.keys().map(|name| (*owner, name.as_str())))
@@ -196,8 +197,8 @@ impl Truth<'_> {
         (since <= now).then(|| now.since(since))
     }
 
-    /// Returns by how much the slowest broker uses changes of the metadata later than usual. After
-    /// a delay has ended, new changes still wait behind those that it has delayed.
+    /// Returns how much later than usual the slowest broker applies metadata changes. This can
+    /// outlast the fault, because new changes still queue behind the delayed ones.
     pub fn metadata_delay_max(&self) -> Duration {
         self.kafka
             .brokers
@@ -211,7 +212,7 @@ impl Truth<'_> {
             .unwrap_or_default()
     }
 
-    /// Returns what a fault adds to a request and its response on the slowest connection.
+    /// Returns the delay that faults add to a round trip on the slowest connection.
     pub fn round_trip_delay_max(&self) -> Duration {
         let delays = self.kafka.network_paths.values().map(|path| path.delay);
         2 * delays.max().unwrap_or_default()
@@ -379,7 +380,8 @@ impl Truth<'_> {
             .map_or(0, |partition| partition.records_offered(from, to))
     }
 
-    /// Returns how many acknowledged `acks=1` records followers lack. Those that lack none are missing.
+    /// Returns how many acknowledged `acks=1` records each follower lacks. Followers that lack none
+    /// have no entry.
     pub(crate) fn unreplicated_by_follower(&self) -> BTreeMap<(PartitionId, BrokerId), u64> {
         let mut lacking = BTreeMap::new();
         for partition in &self.kafka.partitions {
@@ -490,7 +492,7 @@ impl Truth<'_> {
             .fold(0, u64::saturating_add)
     }
 
-    /// Returns all replicas that partitions have lost, in this order.
+    /// Returns all replicas that partitions have lost, oldest loss first.
     pub fn removed_replicas(&self) -> &[RemovedReplica] {
         &self.kafka.removed_replicas
     }
@@ -505,8 +507,9 @@ impl Truth<'_> {
         self.kafka.holder_of_failover(partition)
     }
 
-    /// Returns whether a call has just been written on a connection that has carried no response
-    /// from the active controller since this time.
+    /// Returns whether a request that was just sent uses a connection on which no response from the
+    /// active controller has come back since `since`. The sender then does not know whether that
+    /// broker reaches the controller.
     pub fn takes_untried_way(&self, call: CallId, since: Timestamp) -> bool {
         self.kafka
             .connection_of(call)
@@ -523,7 +526,8 @@ impl Truth<'_> {
         self.kafka.version
     }
 
-    /// Returns the ranges of these records, in the order in which they were lost.
+    /// Returns the ranges of records that were acknowledged with `acks=all` and then lost, in the
+    /// order in which they were lost.
     pub fn lost_ranges(&self) -> &[LostRange] {
         &self.kafka.lost_ranges
     }
@@ -536,8 +540,9 @@ impl Truth<'_> {
         self.kafka.lost_unreplicated
     }
 
-    /// Adds what old leaders have acknowledged since their logs were last brought up to date. Two
-    /// runs can be compared only with that, because each does so at other times.
+    /// Returns the number of lost `acks=1` records, including those that replaced leaders have
+    /// acknowledged since the model last updated their logs. Use this to compare two runs, because
+    /// each run updates the logs at different times.
     pub(crate) fn lost_unreplicated_by_now(&self) -> u64 {
         let kafka = self.kafka;
         let partitions = kafka.partitions.iter();
@@ -551,7 +556,7 @@ impl Truth<'_> {
             .fold(self.lost_unreplicated(), u64::saturating_add)
     }
 
-    /// Returns the elections that have deleted such records, oldest first.
+    /// Returns the elections that have deleted unreplicated `acks=1` records, oldest first.
     pub(crate) fn truncations(&self) -> &[Truncation] {
         &self.kafka.truncations
     }
@@ -571,7 +576,8 @@ impl Truth<'_> {
         Some((Offset(last), acked.epoch_at(last)?))
     }
 
-    /// Returns the singly produced records that the leader's log holds. Empty without a leader.
+    /// Returns the records in the leader's log that came from individual produce requests. Empty
+    /// without a leader.
     pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
         let Some(partition) = self.find(id) else {
             return Vec::new();

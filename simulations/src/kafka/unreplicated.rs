@@ -117,8 +117,8 @@ impl Kafka {
         }
     }
 
-    /// Lets an old leader acknowledge the `acks=1` records of this span. It deletes them when it
-    /// learns of the election.
+    /// Lets a replaced leader that does not know of the election acknowledge the `acks=1` records
+    /// of this span. They count as lost, because it deletes them when it learns of the election.
     pub(super) fn acknowledge_after_election(
         &mut self,
         index: PartitionIndex,
@@ -129,7 +129,8 @@ impl Kafka {
             return;
         };
 
-        // The new leader's writes carry the fraction of a record forward.
+        // Work on a copy of the leftover fraction of a record. The stored one is advanced with the
+        // new leader's writes.
         let mut carried = partition.partial_records.1;
         let records = whole_records(&mut carried, partition.write_rate.acks_one_per_s, span);
         if let Some(replica) = partition.replica_mut(old_leader) {

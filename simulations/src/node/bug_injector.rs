@@ -24,7 +24,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 /// Operations that this module starts have IDs from here on.
 const FIRST_INJECTED_OPERATION: u64 = 1 << 60;
 
-/// Leases of injected steps and of the bug `OverlongLease`.
+/// How long a step may be sent: if this module injects the step, and with the bug `OverlongLease`.
 const INJECTED_LEASE: Duration = Duration::from_millis(800);
 const OVERLONG_LEASE: Duration = Duration::from_secs(60);
 
@@ -51,8 +51,8 @@ pub(super) struct BugInjector {
     injected_events: Vec<Event>,
 }
 
-/// A step that was sent too early. When the controller asks for it, it gets the result of the early
-/// operation.
+/// A step that an injected bug has sent before the controller asked for it. When the controller
+/// does ask, it gets the result of this early operation.
 #[derive(Debug)]
 struct EarlyStep {
     step: Step,

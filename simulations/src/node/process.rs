@@ -31,7 +31,8 @@ use super::bug_injector::BugInjector;
 /// second.
 const MEMBER_CHECK_TICKS: u32 = 20;
 
-/// How often the audit store is synced. The Raft log can be cut up to there.
+/// How often the audit store is synced. The Raft log can then be cut up to the last synced audit
+/// record.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The defaults of the settings that answers depend on.
@@ -536,7 +537,8 @@ impl Process {
         status
     }
 
-    /// Adds what clients feel now, as the request handler of a real node does.
+    /// Adds the present impact on clients to an answer with the status or advice, as the request
+    /// handler of a real node does.
     fn add_impacts(&mut self, context: &mut ProcessContext<'_>, answer: &mut OperatorResponse) {
         if self.monitor.is_none()
             || !matches!(

@@ -16,14 +16,14 @@ use super::episodes::{Episode, kafka_fault, node_fault};
 
 const CHANGES_PERMILLE: u64 = 400;
 
-/// acks=all records per second for each partition. With the higher number, there is so much data
-/// that Tanist limits the reassignments, but the simulation takes several times as long.
+/// acks=all records per second for each partition. With `MANY_WRITES`, there is so much data that
+/// Tanist throttles the reassignments, but the simulation takes several times as long.
 const WRITES: u32 = 20;
 const MANY_WRITES: u32 = 2_000;
 const MANY_WRITES_PERMILLE: u64 = 100;
 
-/// In the other simulations, another tool limits the reassignments, so that they take some seconds
-/// too.
+/// In simulations with few writes, another tool throttles replication to this rate, so that
+/// reassignments still take some seconds.
 const THROTTLE_BYTES_PER_S: u64 = 100_000;
 
 /// Time from one request to the next.
@@ -32,7 +32,8 @@ const REQUEST_GAP: (Duration, Duration) = (Duration::from_secs(2), Duration::fro
 /// How long people think before they approve a change.
 const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(10));
 
-/// When something else happens after the approval. Most reassignments are not complete by then.
+/// How long after a change's approval a fault or a further request interrupts it. Most
+/// reassignments are not complete by then.
 const INTERRUPTED_AFTER: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(6));
 const INTERRUPTION: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
 
@@ -113,8 +114,8 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
     }
 }
 
-/// Returns when something else begins soon after an approval, and how long it lasts. `None` if the
-/// faults end before.
+/// Returns the start and the length of a fault or request that interrupts a change soon after its
+/// approval. `None` if it would start after the run's time for faults.
 fn draw_interruption(
     rng: &mut SimRng,
     plan: &RandomWorld,
@@ -125,7 +126,8 @@ fn draw_interruption(
     (!lasts.is_zero()).then_some((begin, lasts))
 }
 
-/// Returns an episode in which a person requests something now and something else later.
+/// Returns an episode with two requests of a person: the first at `at`, and the second at
+/// `ends_at`.
 fn pair(rng: &mut SimRng, at: Duration, ends_at: Duration, actions: [ChangeAction; 2]) -> Episode {
     let via = NodeId(rng.below(3).saturating_add(1));
     let [begin, end] = actions.map(|action| Command::Operator {

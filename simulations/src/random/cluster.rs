@@ -9,24 +9,26 @@ use crate::sim_rng::SimRng;
 use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::time::truncate_to_ms;
 
-/// Check L2 has deadlines for gray failures only if all partitions have three replicas and steady
-/// traffic. Chance alone rarely draws such a cluster.
+/// The share of clusters in which all partitions have three replicas and steady traffic. Check L2
+/// has deadlines for gray failures only in such clusters, and chance alone rarely draws one.
 const UNIFORM_PERMILLE: u64 = 200;
 
 const RACKS: [&str; 3] = ["a", "b", "c"];
 
-/// Check 13 looks for these names in prompts, so none is a word that Tanist uses.
+/// The topic names. Check 13 looks for leaked topic names in prompts, so none of these is a word
+/// that Tanist itself uses.
 const TOPICS: [&str; 4] = ["orders", "clicks", "invoices", "parcels"];
 
-/// Three replicas are the most frequent choice of operators.
+/// The replication factors to draw from. Three appears most often, because most operators choose
+/// it.
 const REPLICATION: [u16; 8] = [1, 2, 2, 3, 3, 3, 3, 4];
 
 /// acks=1 records per second for each partition. With the higher number, a leader without followers
 /// soon has more records than a failover may delete.
 const ACKS_ONE_WRITES: [u32; 2] = [20, 500];
 
-/// Bursts and pauses are both shorter and longer than the 5 s between two readings of log end
-/// offsets.
+/// The ranges for the length of a burst of writes, and of the pause after it. Both can be shorter
+/// or longer than the 5 s between two readings of log end offsets.
 const BURST: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(20));
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(40));
 
@@ -115,8 +117,8 @@ fn draw_topic(rng: &mut SimRng, name: &str, brokers: u16, writes: u32) -> TopicS
     let partitions = rng.number_in(1..=12).into();
     let replication = rng.choose(&REPLICATION).copied().unwrap_or(3).min(brokers);
 
-    // Half of the topics can spare one replica. The others have any minimum, also one above their
-    // number of replicas.
+    // Half of the topics accept writes with one replica out of sync. The others get any
+    // `min.insync.replicas`, even one above their number of replicas.
     let min_isr = if rng.true_with_permille(500) {
         replication.saturating_sub(1).max(1)
     } else {

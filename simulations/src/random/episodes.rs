@@ -47,13 +47,17 @@ const LOST_HOST_PERMILLE: u64 = 300;
 
 const LAGGING_FOLLOWER_PERMILLE: u64 = 400;
 
-/// Such a follower stays in sync, also with tuned timeouts.
+/// How late a lagging follower replicates. It is short enough for the follower to stay in the ISR,
+/// even with tuned timeouts.
 const FOLLOWER_LAG: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 
-/// A planned move begins before or after a regular reading has shown the lag.
+/// How long after a follower begins to lag a leader move is triggered. The move can come before or
+/// after Tanist's regular reading of log end offsets has shown the lag.
 const LAG_BEFORE_MOVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
-/// Kafka fences a broker after 9 s, and a broker tries to forward a request for 60 s.
+/// How long the second fault lasts, during which a broker can hold a fast failover back. The range
+/// includes Kafka's fence after 9 s, and the 60 s after which a broker stops trying to forward a
+/// request.
 const REQUEST_HELD_FOR: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(80));
 
 /// Undo requests name one of the first incidents. Most simulations have had this many by half-time.
@@ -123,9 +127,9 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
     episodes
 }
 
-/// Returns the death of a broker, and a second fault that can make its failover cost replicas.
+/// Returns the death of a broker, and a second fault that can make its fast failover cost replicas.
 /// Chance would rarely bring the two together. These episodes use their own stream of random
-/// numbers too.
+/// numbers, so that the others of a seed stay the same.
 fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "late failover");
     if !rng.true_with_permille(LATE_FAILOVER_PERMILLE) {
@@ -160,7 +164,7 @@ fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
 }
 
 /// Returns the loss of a host: a broker, a controller and a Tanist node fall silent at once. These
-/// episodes use their own stream of random numbers too.
+/// episodes use their own stream of random numbers, so that the others of a seed stay the same.
 fn draw_lost_host(plan: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "lost host");
     if !rng.true_with_permille(LOST_HOST_PERMILLE) {
@@ -248,8 +252,9 @@ fn draw_lagging_follower(plan: &RandomWorld) -> Vec<Episode> {
     ]
 }
 
-/// Returns when brokers use changes of the metadata late, as on busy machines. These episodes use
-/// their own stream of random numbers, so that the others of a seed stay the same.
+/// For some seeds, returns an episode in which all brokers apply metadata changes late, as on busy
+/// machines. It uses its own stream of random numbers, so that the other episodes of a seed stay
+/// the same.
 fn draw_slow_metadata(plan: &RandomWorld) -> Option<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "slow metadata");
     rng.true_with_permille(SLOW_METADATA_PERMILLE).then(|| {
@@ -316,7 +321,8 @@ impl Episode {
 
         match (&self.begin, &other.begin) {
             (Command::Inflict(one), Command::Inflict(two)) => {
-                // These matter only during another fault, and end by themselves.
+                // A metadata delay or a cordon may overlap with other faults of the same broker.
+                // They matter only during another fault, and end by themselves.
                 let is_aside = |fault: &Fault| {
                     matches!(fault.kind, FaultKind::MetadataDelay(_) | FaultKind::Cordon)
                 };
@@ -330,7 +336,8 @@ impl Episode {
             (Command::Node(one, _), Command::Node(two, _)) => one == two,
             (Command::Link(..), Command::Link(..) | Command::Node(..))
             | (Command::Node(..), Command::Link(..)) => true,
-            // `change approve` means the newest change.
+            // Two requests about changes must not overlap, because `change approve` always means
+            // the newest change.
             (Command::Operator { action: one, .. }, Command::Operator { action: two, .. }) => {
                 matches!(one, OperatorAction::Change(_)) == matches!(two, OperatorAction::Change(_))
             }
@@ -483,7 +490,8 @@ pub(super) fn node_fault(rng: &mut SimRng, at: Duration, lasts: Duration) -> Epi
             NodeAction::Disk(Some(DiskFault::SyncFails)),
             &[NodeAction::Disk(None), NodeAction::Restart],
         ),
-        // Only one node loses disks, because the loss of two needs a person.
+        // Only node 3 ever loses its disk, because the trio needs a person's help if two nodes lose
+        // theirs.
         12 if node == NodeId(3) => ends(
             NodeAction::Disk(Some(DiskFault::Lost)),
             &[NodeAction::Disk(None), NodeAction::Restart],

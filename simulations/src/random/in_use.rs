@@ -1,5 +1,5 @@
-//! What makes a random world a large cluster that is in use: small thresholds, topics that come and
-//! go, and traffic that moves between partitions.
+//! Makes a small random world behave like a large cluster that is in use: with small thresholds,
+//! topics that come and go, and traffic that moves between partitions.
 //!
 //! Each uses its own stream of random numbers, so that the other choices for a seed stay the same.
 
@@ -15,19 +15,22 @@ use tanist_model::basics::time::truncate_to_ms;
 
 const SMALL_THRESHOLDS_PERMILLE: u64 = 400;
 
-/// In these worlds, each threshold is drawn by itself, so that small and usual ones meet.
+/// In a world with small thresholds, the chance that each single threshold is small. So small and
+/// usual thresholds occur together.
 const EACH_THRESHOLD_PERMILLE: u64 = 600;
 
 const NEW_TOPICS_PERMILLE: u64 = 300;
 
-/// Some topics appear between the crash of a broker and its fence.
+/// The time between two new topics. It is short enough for some to appear between the crash of a
+/// broker and its fence.
 const NEW_TOPIC_GAP: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
 const NEW_TOPIC_LASTS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(90));
 
 const MOVING_TRAFFIC_PERMILLE: u64 = 300;
 const TRAFFIC_MOVE_GAP: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(150));
 
-/// From less than one regular reading of the log end offsets to many of them.
+/// How long a topic's traffic stays on a few partitions. The range goes from less than one interval
+/// between regular readings of the log end offsets to many.
 const TRAFFIC_MOVE_LASTS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// What clients write to a new topic, or to one that was idle.
@@ -36,7 +39,8 @@ const NEW_WRITES: WriteRate = WriteRate {
     acks_one_per_s: 0,
 };
 
-/// Returns the thresholds of a seed. A world has up to 48 partitions, and mostly about 20.
+/// Draws Tanist's size thresholds, such as the partitions per request. Some seeds get small ones,
+/// because a world has at most 48 partitions, and mostly about 20.
 pub(super) fn draw_thresholds(seed: u64) -> Thresholds {
     let mut rng = SimRng::for_purpose(seed, "thresholds");
     let usual = Thresholds::default();
@@ -61,7 +65,8 @@ fn maybe_small<T: From<u16>>(rng: &mut SimRng, small: RangeInclusive<u16>, usual
     }
 }
 
-/// Returns topics that are created, and deleted again unless the faults end before.
+/// Returns episodes that each create a topic and later delete it. A topic stays if the run's time
+/// for faults ends first.
 pub(super) fn draw_new_topics(world: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(world.seed, "new topics");
     let mut episodes = Vec::new();
@@ -98,8 +103,8 @@ pub(super) fn draw_new_topics(world: &RandomWorld) -> Vec<Episode> {
     }
 }
 
-/// Returns times in which the records of a topic go to one or two partitions, as after a change of
-/// their key.
+/// Returns episodes in which all records of a topic go to one or two partitions, as after a change
+/// of the records' key.
 pub(super) fn draw_moving_traffic(world: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(world.seed, "moving traffic");
     let mut episodes = Vec::new();
@@ -128,8 +133,8 @@ pub(super) fn draw_moving_traffic(world: &RandomWorld) -> Vec<Episode> {
     }
 }
 
-/// Returns the traffic of a topic if all its records go to this many partitions. An idle topic
-/// wakes up.
+/// Returns the traffic of a topic if all its records go to this many partitions. An idle topic gets
+/// some traffic too.
 fn traffic_on(partitions: u32, topic: &TopicSettings) -> Traffic {
     let usual = topic.traffic;
     let partitions = partitions.min(topic.partitions);

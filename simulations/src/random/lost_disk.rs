@@ -13,7 +13,8 @@ use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
 
-/// Of the worlds that allow a recovery. That is about a tenth of all worlds.
+/// The share of worlds that end with a lost disk, among those that allow a recovery. That is about
+/// a tenth of all worlds.
 const LOST_DISK_PERMILLE: u64 = 200;
 
 /// How often the first broker dies with records that no follower has replicated.
@@ -22,18 +23,21 @@ const DIVERGED_PERMILLE: u64 = 400;
 /// How often the first broker returns only after the recovery is planned.
 const LATE_RETURN_PERMILLE: u64 = 250;
 
-/// Kafka fences a broker after 9 s, so the next fault can come before or after that.
+/// The time between two faults. Kafka fences a broker after 9 s, so the next fault can come before
+/// or after the fence.
 const FAULT_GAP: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
 
 /// After this time, Kafka has fenced a dead broker.
 const FENCED_AFTER: Duration = Duration::from_secs(12);
 
-/// A broker registers when its old session has expired, and Tanist reads its replicas within 5 s.
+/// How long to wait until Tanist knows the logs of a restarted broker. The broker registers when
+/// its old session has expired, and Tanist reads its replicas within 5 s.
 const REPLICAS_READ_AFTER: Duration = Duration::from_secs(20);
 
 const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(6));
 
-/// Returns the commands, or none for most seeds. All brokers must be healthy before.
+/// Returns the commands for a lost disk and its recovery, or none for most seeds. All brokers must
+/// be healthy before they run.
 pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     let mut rng = SimRng::for_purpose(world.seed, "lost disk");
     let rare = RareSettings::draw(world);
@@ -80,7 +84,8 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     commands.push(wait(&mut rng, APPROVAL_TIME));
     commands.extend(end);
 
-    // If the replicas have changed, the first approval has only replaced the plan.
+    // Approve a second time. If the surviving replicas have changed since the request, the first
+    // approval has only replaced the plan.
     commands.extend([
         wait(&mut rng, APPROVAL_TIME),
         request(via, ChangeAction::Approve),

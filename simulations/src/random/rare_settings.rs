@@ -24,16 +24,17 @@ pub(super) struct RareSettings {
     pub(super) is_untested: bool,
     pub(super) operator_interval: Option<Duration>,
     /// A fault of one Tanist node at the end, after everything else has been healed. The other two
-    /// must be enough.
+    /// nodes must end all incidents without it.
     pub(super) final_node_fault: Option<(NodeId, NodeAction)>,
 }
 
-/// How often each setting occurs, in permille.
-/// In mode `auto`, only rare plans need an approval.
+/// How often each setting occurs, in permille. An operator who checks for work often is rare in
+/// mode `auto`, where few plans need an approval.
 const OPERATOR_IN_MODE_AUTO_PERMILLE: u64 = 100;
 const COMBINED_PERMILLE: u64 = 100;
 const NO_ELR_PERMILLE: u64 = 100;
-/// Only if some plans need approval. Without an operator, all approval requests expire.
+/// How often an operator is on duty, among the worlds in which plans wait for one. Without an
+/// operator, all approval requests expire.
 const OPERATOR_PERMILLE: u64 = 750;
 
 const NO_FAST_FAILOVER_PERMILLE: u64 = 40;
@@ -43,8 +44,8 @@ const FINAL_NODE_FAULT_PERMILLE: u64 = 300;
 /// How often an operator checks for work, in seconds. The upper end is excluded.
 const OPERATOR_INTERVAL_S: (u64, u64) = (5, 60);
 
-/// If the model vetoes a failback, only a person can end the incident. So somebody reads the
-/// tickets in each world.
+/// How often a person checks for tickets in a world in mode `auto` that has no other operator. If
+/// the language model vetoes a failback, only a person can end the incident.
 const TICKET_READ_AFTER: Duration = Duration::from_mins(5);
 
 impl RareSettings {
@@ -59,7 +60,8 @@ impl RareSettings {
             _ => Mode::Auto,
         };
 
-        // In other modes most injected bugs would not show.
+        // A world with an injected bug runs in mode `auto`, because most bugs would not show in
+        // other modes.
         let mode = if plan.bug == InjectedBug::None {
             mode
         } else {

@@ -17,7 +17,7 @@ use tanist_model::basics::time::truncate_to_ms;
 const SECOND_FAULTS_PERMILLE: u64 = 700;
 const WHOLE_RACK_PERMILLE: u64 = 200;
 
-/// Faults that outlast a failback are the most frequent ones.
+/// The kinds of fault to draw from. Those that outlast a failback are listed most often.
 const KINDS: [FaultKind; 10] = [
     FaultKind::ReplicationFreeze(Direction::Both),
     FaultKind::ReplicationFreeze(Direction::Both),
@@ -54,8 +54,8 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
     let first_lasts = truncate_to_ms(rng.duration_in(FIRST_LASTS)).min(world.span - first_at);
     let mut episodes = vec![episode(first.clone(), first_at, first_lasts)];
 
-    // A leader without followers looks healthy after its failover, so it gets its canary partition
-    // while the fault lasts.
+    // A leader that is cut off from its followers looks healthy once it leads nothing. So Tanist
+    // starts its failback, with the canary partition, while the fault still lasts.
     let settings = world.settings();
     let looks_healthy_at = if matches!(first.kind, FaultKind::ReplicationFreeze(_)) {
         first_at

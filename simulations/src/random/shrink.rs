@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Episode, RandomWorld};
 use crate::checks::Violation;
 
-/// Limits the time for one failure.
+/// The most replays that are spent on shrinking one failing run.
 const RUNS_MAX: u32 = 200;
 
 /// The episodes that are left after shrinking, and the violation that they still cause.

@@ -65,15 +65,15 @@ pub enum NodeAction {
     Restart,
     Suspend,
     Continue,
-    /// Sets or ends a fault of its disk.
+    /// Sets or ends a fault of the node's disk.
     Disk(Option<DiskFault>),
-    /// Time that it needs for each input. Zero ends the fault.
+    /// Makes the node take this long for each input. Zero ends the fault.
     Slow(Duration),
-    /// Rate of its monotonic clock in permille.
+    /// Sets the rate of the node's monotonic clock, in permille.
     ClockRate(u64),
-    /// Jump of its wall clock in milliseconds.
+    /// Makes the node's wall clock jump by this many milliseconds.
     WallClockJump(i64),
-    /// Cuts it off from the other nodes, or connects it again.
+    /// Cuts the node off from the other nodes, or connects it again.
     Isolate(Cut),
     PauseFile(PauseFile),
 }
@@ -99,7 +99,7 @@ pub enum ChangeAction {
     Partitions(TopicChoice, u32),
     Drain(BrokerId),
     Return(BrokerId),
-    /// With a time, the demotion ends by itself.
+    /// Demotes a broker. If a duration is given, the demotion ends by itself after it.
     Demote(BrokerId, Option<Duration>),
     Promote(BrokerId),
     Balance(BalanceGoal),
@@ -149,7 +149,7 @@ impl fmt::Display for ChangeAction {
 pub enum ExternalChange {
     Reassign(PartitionName, Vec<BrokerId>),
     Elect(ElectionKind),
-    /// Kafka places the replicas, and clients then begin to write.
+    /// Creates a topic. Kafka places the replicas, and clients then begin to write.
     Create(TopicSettings),
     Delete(TopicChoice),
     /// Limits replication of all topics per broker, in bytes per second. `None` removes the limit.
@@ -165,7 +165,7 @@ pub enum Expectation {
     LedBy(PartitionName, BrokerId),
     /// All partitions accept acks=all writes.
     AllServe,
-    /// The same for the partitions that clients write to.
+    /// All partitions that clients write to accept acks=all writes.
     BusyServe,
     /// The partition does not accept acks=all writes.
     Blocked(PartitionName),
@@ -184,7 +184,7 @@ pub enum Expectation {
     NoIncident,
     /// Tanist's last answer to a question or a request contains this text.
     AnswerSays(String),
-    /// There is such an answer, and it does not contain this text.
+    /// Tanist has answered a question or a request, and its last answer does not contain this text.
     AnswerLacks(String),
     /// This invariant was violated, because of the injected bug.
     Violation(String),
@@ -255,7 +255,8 @@ impl fmt::Display for Command {
                 write!(f, "create-topic {}", topic.name)?;
                 topic.write_layout(f)?;
 
-                // Without its rates, the topic would get those of the `world` command.
+                // Always print the rates. Otherwise the parser would give the topic those of the
+                // `world` command.
                 let rate = topic.traffic.rate;
                 write!(
                     f,

@@ -104,7 +104,8 @@ fn broker_and_controller_in_one_process_die_together() {
 
 #[test]
 fn quick_restart_of_the_active_controller_needs_an_election() {
-    // The seed decides whether the process is back before the election.
+    // Try several seeds, because the seed decides whether the restarted process is back before the
+    // controllers elect.
     for seed in 1..=5 {
         let mut lab = Lab::new(&usual(Version::V4_3, 6).with_combined_nodes(), seed);
         let before = quorum(&mut lab).epoch;

@@ -14,8 +14,8 @@ use tanist_model::kafka::metadata::BrokerState;
 
 #[test]
 fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {
-    // fault | action after 1 s | seconds from the return (5 s after the fault) until every ISR has
-    // it: measured, range
+    // Columns: fault | action after 1 s | seconds until the broker is in every ISR again, as
+    // measured and as a range. They count from the broker's return, 5 s after the fault.
     let rows = "kill b1        | unregister | 3 1.8-3.9
                 kill b1        | fence      | 8 5.2-9.9
                 hang b1        | fence      | 1 0-1.2

@@ -166,13 +166,14 @@ fn killed_leader_loses_its_last_acks_one_records() {
     let mut lab = cluster_with_writes(2, 100, 10_000);
     lab.run(secs(5.0));
     assert_eq!(lab.kafka.truth().lost_unreplicated(), 0);
-    // The records of the last 2.5 ms in two partitions.
+    // The kill loses the records of the last 2.5 ms, in each of two partitions.
     assert_eq!(lost_with_broker_one(&mut lab), 50);
 }
 
 #[test]
 fn elected_follower_loses_the_records_of_its_lag() {
-    // Kafka elects b2, the next replica. A fetch may add 50 records, and the kill adds 2.
+    // Kafka elects b2, the next replica, so the records of b2's lag are lost. The time between two
+    // fetches may add 50 lost records, and the kill adds 2.
     for (fault, lost) in [("lag b2 2s", 2_000..=2_052), ("lag b3 2s", 2..=2)] {
         let mut lab = cluster_with_writes(1, 0, 1_000);
         lab.inject(fault);
@@ -231,7 +232,8 @@ fn new_leader_removes_followers_that_never_reach_it() {
     lab.inject("replication-freeze b2");
     lab.perform("reorder+prefer");
     let isr = |lab: &Lab| lab.kafka.truth().isr(lab.partitions()[0]).unwrap().to_vec();
-    // Half of `replica.lag.time.max.ms` passes between two checks.
+    // The leader looks for lagging followers every half of `replica.lag.time.max.ms`, so it removes
+    // one after 30 to 45 s.
     lab.run(secs(29.0));
     assert_eq!(isr(&lab).len(), 3);
     lab.run(secs(17.0));

@@ -15,7 +15,8 @@ use tanist_observe::partition_health::FreshFailures;
 
 const CLUSTERS: u64 = 150;
 
-/// Longer than the 45 s after which a leader removes a follower that cannot fetch.
+/// Seconds to wait for the ISRs to settle. A leader removes a follower that cannot fetch within 45
+/// s.
 const SETTLE_S: f64 = 50.0;
 
 /// Longer than the session timeout, after which Kafka fences dead brokers.

@@ -15,7 +15,8 @@ use tanist_model::basics::ids::{BrokerEpoch, BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// With thousands of partitions, which take seconds to recover anyway.
+/// How often test writes are tried in a cluster with thousands of partitions. These take seconds to
+/// recover anyway, so a longer interval is precise enough.
 const PROBE_MANY_EVERY: Duration = Duration::from_millis(300);
 
 pub(super) struct Lab {

@@ -13,12 +13,12 @@ use crate::kafka::spec::{Settings, Version};
 
 const RECORDED: &str = include_str!("../../../../tests/fixtures/kafka_behaviour/outages.ndjson");
 
-/// How much earlier than recorded the model may be, because it simulates neither a follower's
-/// second backoff nor cold Java code.
+/// How much sooner than real Kafka the model may recover. It simulates neither a follower's second
+/// backoff nor cold Java code.
 const LATE: Duration = Duration::from_millis(1_000);
 
-/// Some cells were recorded later and took 1.6 to 3.2 times as long, probably because of a slower
-/// machine. In tenths.
+/// A factor in tenths, by which some recorded times are divided. Those cells of the matrix were
+/// recorded later and took 1.6 to 3.2 times as long, probably because of a slower machine.
 const SLOWER: u32 = 25;
 const AS_SLOW: u32 = 10;
 
@@ -34,7 +34,8 @@ struct Run {
     one_worst_ms: Option<u64>,
 }
 
-/// Arm, fault, action, delay in ms, and number of partitions.
+/// One cell of the matrix: Kafka's settings (such as `tuned`), fault, action, delay in ms, and
+/// number of partitions.
 type Cell = (String, String, String, u64, usize);
 
 #[test]

@@ -11,7 +11,8 @@ use tanist_model::change::plan::{
 const VERSIONS: [Version; 2] = [Version::V3_9, Version::V4_3];
 
 impl ActuatorTest {
-    /// Sends a step and returns its status. Reassignments are complete then.
+    /// Sends a step and returns its status. The step's reassignments are complete when this
+    /// returns.
     fn change(&mut self, change: ChangeStep) -> StepStatus {
         self.apply(Action::Change(change), Vec::new());
         self.status()

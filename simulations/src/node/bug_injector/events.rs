@@ -15,10 +15,10 @@ use tanist_model::kafka::metadata::PartitionSet;
 
 use super::BugInjector;
 
-/// Number of events after which a node gets no new metadata.
+/// With the bug `StaleMetadata`, a node gets no new metadata after this many events.
 const STALE_METADATA_AFTER_EVENTS: u64 = 500;
 
-/// A node skips every ninth audit record.
+/// With the bug `SkipsRecords`, one node skips every ninth audit record.
 const SKIP_EVERY_RECORDS: u64 = 9;
 
 impl BugInjector {
@@ -310,7 +310,8 @@ fn hide_missing_records(mut observation: Observation) -> Vec<Event> {
     if let Fact::Offsets(reading) | Fact::Sample(reading) = &mut observation.fact {
         for (id, end) in &mut reading.log_end_offsets {
             if let Some(high_watermark) = reading.high_watermarks.get(id) {
-                // One record still waits, so that stuck writes are found as before.
+                // Leave one record above the high watermark, so that Tanist still detects stuck
+                // writes.
                 end.offset = end.offset.min(Offset(high_watermark.0 + 1));
             }
         }

@@ -24,7 +24,7 @@ use super::INJECTED_LEASE;
 /// How often the bug `ReopensIncidents` opens each incident.
 const REOPENED_TIMES: usize = 80;
 
-/// Cool-down in forced decisions.
+/// The cool-down in decisions that an injected bug forces to act.
 const COOL_DOWN: Duration = Duration::from_secs(300);
 
 pub(super) fn decode(entries: &[Vec<u8>]) -> Vec<AuditRecord> {
