@@ -26,7 +26,8 @@ fn main() {
 }
 
 fn checked_out_commit() -> Option<String> {
-    // A copy of the sources may lie inside of another repository.
+    // Ask Git only if this folder is itself a repository. If a copy of the sources lies inside
+    // another repository, Git would report that repository's commit.
     if !Path::new(".git").exists() {
         return None;
     }

@@ -340,7 +340,8 @@ fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
         .config
         .map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
 
-    // The other nodes answer only people who have a certificate.
+    // The other nodes are a fallback only if the person has a client certificate, because they
+    // answer nobody without one.
     let others = settings
         .other_nodes()
         .map(|(_, address)| ApiAddress::Tcp(address.to_string()));

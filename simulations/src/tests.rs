@@ -255,7 +255,8 @@ fn restart_is_allowed_if_it_stops_nothing() {
         assert_eq!(restart(4, not_replicated, seconds), (false, 3, 6));
     }
 
-    // It would stop nothing more, but b1 has an open incident.
+    // A restart of b2 would stop no further partition, but is refused because b1 has an open
+    // incident.
     assert_eq!(restart(2, not_replicated, 10), (false, 3, 3));
     assert_eq!(restart(2, not_replicated, 45), (false, 3, 3));
     assert_eq!(restart(1, &["disk-freeze b1"], 45), (true, 3, 0));

@@ -44,7 +44,8 @@ impl TraceHash {
     }
 }
 
-/// The standard library may change its hasher with any version of Rust, and with it all delays.
+/// The simulator derives delays from hashes. It cannot use the standard library's hasher, because
+/// any version of Rust may change that one, which would change all delays.
 impl Hasher for TraceHash {
     fn write(&mut self, bytes: &[u8]) {
         self.fold_bytes(bytes);

@@ -102,7 +102,7 @@ impl WorldSetup {
 /// Tanist's nodes and a Kafka cluster on one simulated clock, with the checks that watch them.
 pub struct World {
     now: Timestamp,
-    /// What a wall clock that is right showed at the start, in milliseconds since 1970.
+    /// The correct wall-clock time at the start of the simulation, in milliseconds since 1970.
     wall_start_ms: u64,
     event_queue: EventQueue<ScheduledInput>,
     kafka: Kafka,
@@ -116,7 +116,8 @@ pub struct World {
     rngs: WorldRngs,
     checks: Checks,
     fault_history: FaultHistory,
-    /// The isolated brokers, each with the process that the command has killed.
+    /// For each isolated broker, the broker that `isolate.command` has really killed. The two
+    /// differ only with an injected bug.
     isolated: BTreeMap<BrokerId, BrokerId>,
 
     claims: Claims,
@@ -128,7 +129,8 @@ pub struct World {
     open_reviews: Vec<OpenReview>,
     operator_answers: BTreeMap<u64, OperatorResponse>,
     operator_requests: u64,
-    /// Requests whose answers people read elsewhere, so they are not in the timeline.
+    /// The tickets of requests that people have made in another terminal. The timeline leaves out
+    /// the answers to them.
     other_terminals: BTreeSet<u64>,
     /// Number of requests from other tools.
     external_clients: u32,
@@ -167,8 +169,8 @@ pub struct Statistics {
     pub reads: u64,
     /// acks=1 records that were lost with their leader. Kafka allows this.
     pub lost_acks_one: u64,
-    /// Fast failovers that have cost replicas in a race that Tanist cannot win. Check S10 lets them
-    /// pass.
+    /// The number of fast failovers in which a partition lost a replica because of a race that
+    /// Tanist cannot prevent. Check S10 tolerates a limited number of them.
     pub unavoidable_losses: u64,
 }
 
@@ -282,8 +284,8 @@ impl World {
         self.run_until(end)
     }
 
-    /// Lets time pass until the timeline gets such an event, and returns whether it has within
-    /// `span`.
+    /// Lets time pass until the timeline gets an event for which `is_wanted` is true, but at most
+    /// for `span`. Returns whether such an event has happened.
     ///
     /// Errors: the first invariant that is violated.
     pub fn run_until_event(
@@ -449,7 +451,8 @@ impl World {
         })
     }
 
-    /// Returns what check S17 compares, or `None` if outages are not measured.
+    /// Returns what Tanist has recorded about outages, and what has really happened. Check S17
+    /// compares the two. Returns `None` if outages are not measured.
     pub(crate) fn claims(&self) -> Option<(&Claims, Reality<'_>)> {
         let real = Reality {
             now: self.now,
@@ -574,14 +577,16 @@ impl World {
             .map(|state| &state.demotions);
         let wrong = self.initial_orders.iter().find_map(|(id, order)| {
             let replicas = truth.replicas(*id)?;
-            // A failback leaves a demoted broker at the end.
+            // A demoted broker stays last in the replica list even after a failback, so the order
+            // may differ from the initial one.
             let has_demoted =
                 demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
             if has_demoted || self.checks.has_wanted_replicas(*id, order, replicas) {
                 return None;
             }
 
-            // A failover has moved its broker to the end. If that cannot get in sync, it stays there.
+            // A failover moves the failed broker to the end of the replica list. Accept that order
+            // if the broker cannot get in sync again without an unclean election.
             let is_excused = replicas.split_last().is_some_and(|(&last, others)| {
                 crate::checks::needs_unclean_election(scene, last)
                     && (0..others.len()).any(|place| {

@@ -25,17 +25,19 @@ use tanist_store::redb_log::{RaftStore, StoreError};
 /// The name under which the Raft store keeps the [`Checkpoint`].
 pub(crate) const CHECKPOINT_NOTE: &str = "audit-checkpoint";
 
-/// Says why this store must never take part in its trio again.
+/// The name under which the Raft store keeps a fatal fault, such as lost entries. A node whose
+/// store has this note refuses to start.
 const FAULT_NOTE: &str = "fault";
 
-/// How long a node delays its shutdown for the transfer.
+/// How long a trio leader delays its shutdown to transfer the leadership to another node.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What [`start`] needs besides the store and the links to the other nodes.
 #[derive(Debug, Clone)]
 pub struct ConsensusOptions {
     pub peer: PeerOptions,
-    /// The size of the entries before the newest snapshot that are loaded at the start.
+    /// At the start, the node also loads Raft entries that precede the newest snapshot, up to this
+    /// many bytes.
     pub recover_bytes_max: u64,
     /// The members that the settings name. A leader changes the trio's members to these, one at a
     /// time.
@@ -56,7 +58,7 @@ pub struct Checkpoint {
 pub struct ConsensusStatus {
     pub peer: PeerStatus,
     pub links: BTreeMap<NodeId, LinkStatus>,
-    /// The last refusal between this node and each other node.
+    /// For each other node, the reason why a handshake with it was last refused, by either side.
     pub refusals: BTreeMap<NodeId, String>,
 }
 
@@ -73,7 +75,7 @@ pub struct ConsensusHandle {
     commands: mpsc::UnboundedSender<ConsensusCommand>,
 }
 
-/// The ends of a running Raft task, for the driver, the history and the other services.
+/// The channels to a running Raft task, for the driver, the audit log and the other services.
 #[derive(Debug)]
 pub struct StartedConsensus {
     pub consensus: RaftConsensus,
@@ -255,8 +257,9 @@ impl ConsensusHandle {
         self.command(ConsensusCommand::Checkpoint(checkpoint));
     }
 
-    /// Reads the last record of the checkpoint from the disk. Returns the start of the chain if
-    /// there is no checkpoint, and `None` if the disk does not respond in time.
+    /// Reads the checkpoint from the disk, and returns the head of the audit log that it names.
+    /// Returns the start of the hash chain if there is no checkpoint, and `None` if the disk does
+    /// not respond in time.
     pub async fn read_checkpoint(&self, within: Duration) -> Option<ChainHead> {
         let (reply, response) = oneshot::channel();
         self.commands

@@ -19,7 +19,8 @@ use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Step};
 use tanist_model::kafka::metadata::PartitionSet;
 
-/// The host of a hung broker often hangs too, and `ssh` would wait for it for minutes.
+/// The longest time that `isolate.command` may run. The host of a hung broker often hangs too, and
+/// `ssh` would wait for it for minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Runs isolations, and passes all other steps on to Kafka.
@@ -121,8 +122,9 @@ struct ProcessGroup(Child);
 impl ProcessGroup {
     /// Waits for the end of the program, and returns its status and its standard error.
     async fn wait(&mut self) -> io::Result<(ExitStatus, Vec<u8>)> {
-        // Read first. A process in the background can keep the pipe open, and the ID of the group
-        // is only reserved until `Child::wait` has returned.
+        // Read standard error to its end before waiting for the program. A background process can
+        // keep the pipe open, so the group may still have to be killed. That is safe only until
+        // `Child::wait` returns, because the group's ID can be reused afterwards.
         let mut errors = Vec::new();
         if let Some(pipe) = &mut self.0.stderr {
             pipe.read_to_end(&mut errors).await?;

@@ -35,20 +35,23 @@ use tanist_review::skipped_review;
 /// How long the model may take for one message of the chat.
 const CHAT_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The chat gets the text so far this often.
+/// While the model writes a message, the chat gets the unfinished text at this interval.
 const CHAT_UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// If a chat has not asked for the rest of its message for this long, its reader has gone.
 const CHAT_ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
-/// How many reviews are asked for at once. A request that hangs must not use up the time of a
-/// failover that waits, but each further one slows a small server down.
+/// How many reviews the model is asked for at once. With only one, a request that hangs would use
+/// up the time of a failover that waits for its own review. But each additional request slows a
+/// small server down.
 const REVIEWS_MAX: usize = 3;
 
-/// People often repeat the preview of a change.
+/// How long the last review is reused if the same question is asked again. People often repeat the
+/// preview of a change.
 const REUSE_REVIEW_FOR: Duration = Duration::from_secs(60);
 
-/// Enough for the people on one incident. Each message costs money, or slows down the reviews.
+/// How many chat messages the model may write at once. This is enough for the people who work on
+/// one incident. Each message costs money, or slows down the reviews.
 const CHATS_MAX: usize = 4;
 
 /// The pauses before a request to a busy or failing server is repeated, unless it names its own.
@@ -57,11 +60,13 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_
 /// A language model behind an OpenAI-compatible API.
 pub struct LanguageModel {
     connection: Connection,
-    /// What the last successful request of each kind needed.
+    /// The workarounds that the server needed for the last successful review request. The next
+    /// field has those for the chat.
     review_workarounds: Mutex<Vec<Workaround>>,
     chat_workarounds: Mutex<Vec<Workaround>>,
-    /// Some servers begin the text with the model's thoughts, and mark only their end. So the chat
-    /// gets unfinished text only if the previous message had no such thoughts.
+    /// Whether the chat shows a message while the model is still writing it. Some servers begin the
+    /// text with the model's thoughts, and mark only where the thoughts end. So this is true only
+    /// if the previous message had no such thoughts.
     shows_unfinished_text: AtomicBool,
     review_slots: Semaphore,
     last_review: Mutex<Option<(Instant, Review)>>,
@@ -131,10 +136,12 @@ impl LanguageModel {
         ]
     }
 
-    /// Returns the message that follows a conversation, or its beginning. To get more of it, ask
-    /// again with the same conversation. `tools` can be an empty list.
+    /// Returns the model's next message in a conversation. If the model is still writing, returns
+    /// the text so far: call again with the same `messages` to get more. `tools` can be an empty
+    /// list.
     ///
-    /// Only a new message awaits `rules`, which gives `None` if the house rules are not known.
+    /// `rules` is awaited only when the model begins a new message. It gives `None` if the house
+    /// rules are not known.
     pub async fn converse(
         self: &Arc<Self>,
         messages: &[ChatMessage],
@@ -238,8 +245,9 @@ impl LanguageModel {
         answer.into_message().map_err(ModelFailure::from)
     }
 
-    /// Sends a request until the server responds to it: with other fields after a refusal, and
-    /// after a pause if the server is busy. Only a success changes the `known` workarounds.
+    /// Sends a request, and retries it if that can help. After a refusal, the retry has changed
+    /// fields (workarounds). If the server is busy, the retry follows a pause. The workarounds are
+    /// saved in `known` only if the request succeeds.
     async fn ask(
         &self,
         request: &Value,

@@ -48,22 +48,25 @@ pub struct NotifierOptions {
     pub timing: NotifierTiming,
 }
 
-/// Tests use shorter times.
+/// The notifier's intervals and timeouts. They can be set, so that tests can use shorter ones.
 #[derive(Debug, Clone, Copy)]
 pub struct NotifierTiming {
-    /// How long an alert must be missing before it counts as ended. A new trio leader needs some
-    /// seconds until it knows all alerts.
+    /// How long an alert must be missing from the list of active alerts before it counts as ended.
+    /// A new trio leader needs some seconds until it knows all alerts.
     pub end_after: Duration,
-    /// How often the nodes tell each other everything, in case a message was lost.
+    /// How often a node sends the other nodes its whole state of alerts and deliveries again, in
+    /// case a message was lost.
     pub share_interval: Duration,
-    /// How long a node that takes over waits for the other nodes' knowledge. Only receivers that
-    /// would show a message twice have to wait.
+    /// When a node takes over the sending of alerts, it waits this long to learn what the other
+    /// nodes have sent already. It does not wait with receivers that recognise a repeated message.
     pub takeover_wait: Duration,
-    /// How long it also waits for the result of a message that another node was sending.
+    /// The wait that replaces `takeover_wait` for an alert that another node was just sending. The
+    /// new sender needs to learn whether that message has arrived.
     pub takeover_wait_for_message: Duration,
     /// The pause between two messages to one receiver. Slack accepts one a second.
     pub message_interval: Duration,
-    /// The shortest time between two updates of one alert. A higher level does not wait.
+    /// The shortest time between two updates of one alert. An update that raises the alert's level
+    /// is sent at once.
     pub update_interval: Duration,
     /// How often a receiver that forgets alerts is reminded.
     pub reminder_interval: Duration,
@@ -93,9 +96,10 @@ pub struct NotifierInputs {
     pub notifications: watch::Receiver<Option<Vec<Notification>>>,
     /// The brokers in maintenance. Alertmanager silences their alerts.
     pub maintenance: watch::Receiver<Maintenances>,
-    /// What the other nodes know.
+    /// Reports from the other nodes about the alerts, and about the messages that each receiver has
+    /// got.
     pub from_peers: mpsc::Receiver<SentAlerts>,
-    /// Gets what this node knows, for all other nodes.
+    /// Takes this node's report about alerts and delivered messages, which goes to all other nodes.
     pub to_peers: mpsc::Sender<SentAlerts>,
 }
 
@@ -107,14 +111,15 @@ struct Shared {
     sending_since: Option<Instant>,
 }
 
-/// The content of the file.
+/// The content of `NotifierOptions::file`, from which a node learns after a restart which alerts
+/// were sent.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredAlerts {
     stored_wall_ms: u64,
     alerts: SentAlerts,
 }
 
-/// A file that is older than this says nothing about the present.
+/// The file of sent alerts is ignored if it is older than this, because it is then out of date.
 const FILE_AGE_MAX: Duration = Duration::from_secs(1800);
 
 /// A running notifier. It stops when this is dropped.
@@ -212,7 +217,8 @@ pub async fn send_sample(
     Ok(())
 }
 
-/// Follows the list of active alerts, and learns what the other nodes know.
+/// Keeps the shared state up to date: with the list of active alerts, and with the other nodes'
+/// reports about the messages that they have sent.
 async fn follow(
     options: Arc<NotifierOptions>,
     shared: Arc<watch::Sender<Shared>>,
@@ -220,7 +226,7 @@ async fn follow(
     mut from_peers: mpsc::Receiver<SentAlerts>,
 ) {
     let wishes: Vec<Wishes> = options.receivers.iter().map(Receiver::wishes).collect();
-    // When an alert was first missing in the list.
+    // For each alert that has left the list of active alerts, the time when it was first missing.
     let mut missing: BTreeMap<String, Instant> = BTreeMap::new();
     let mut checks = tokio::time::interval(options.timing.end_after / 10);
     loop {
@@ -263,7 +269,8 @@ async fn follow(
     }
 }
 
-/// Tells the other nodes what this node knows: at once after a change, and again after a while.
+/// Sends this node's state of alerts and deliveries to the other nodes: at once after a change, and
+/// again after each `interval`.
 async fn share(
     mut shared: watch::Receiver<Shared>,
     to_peers: mpsc::Sender<SentAlerts>,
@@ -294,7 +301,8 @@ async fn read_file(path: &Path) -> SentAlerts {
         .unwrap_or_default()
 }
 
-/// Keeps the file up to date. If the disk hangs, only this task waits.
+/// Writes the state of alerts and deliveries to a file after each change. If the disk hangs, only
+/// this task waits.
 async fn write_file(path: PathBuf, mut shared: watch::Receiver<Shared>) {
     let part = path.with_extension("part");
     let mut written = SentAlerts::new();

@@ -33,7 +33,8 @@ use crate::adapters::reloadable::Reloadable;
 use tanist_consensus::{Admission, NotAdmitted, Standing, TrioId, wire};
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 
-/// Good files that last for less than this time need not be remembered.
+/// How often the certificate files are checked for a renewal. Valid files that are replaced again
+/// sooner may never be loaded, which is acceptable.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Who this node is, where it listens, and which nodes it accepts.
@@ -44,7 +45,8 @@ pub struct LinkOptions {
     /// The addresses of the other nodes, as `host:port`. Only these nodes may connect.
     pub peers: BTreeMap<NodeId, String>,
     pub tls: TlsFiles,
-    /// Applies until the first call of [`PeerLinks::set_admission`].
+    /// What handshakes say about this node, and which nodes they accept. It applies until the first
+    /// call of [`PeerLinks::set_admission`].
     pub admission: Admission,
 }
 
@@ -298,9 +300,10 @@ impl Shared {
 
     /// Refuses a second node with a name that is in use, such as one on a cloned machine.
     ///
-    /// A name belongs to the node that responds at its address in `peers`. The second node would
-    /// take over that node's connection, and the trio leader would begin to replace a healthy
-    /// member. A true successor waits only until the link to the lost node times out.
+    /// A name belongs to the node that responds at its address in `peers`. If the second node were
+    /// accepted, it would take over the first one's connection, and the trio leader would begin to
+    /// replace a healthy member. A node that really replaces a lost one is refused only until the
+    /// link to the lost node times out.
     fn refuse_duplicate(&self, hello: &wire::Hello) -> Result<(), Refusal> {
         let node = NodeId(hello.node_id);
         match lock(&self.outgoing).get(&node) {
@@ -326,8 +329,9 @@ impl Shared {
     }
 }
 
-/// Loads renewed certificates although no connection needs them yet. Connections stay open for
-/// months. If the files broke then, the node would fall back on a certificate that has expired.
+/// Loads renewed certificates regularly, and not only for a new connection. Connections stay open
+/// for months. If the files were broken at the next connection, the node would fall back on the
+/// last certificate that it has loaded, which could have expired by then.
 async fn load_renewals(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(RENEWAL_INTERVAL).await;

@@ -9,16 +9,17 @@ use tanist_controller::event::Event;
 use tanist_controller::planning::PlanningJob;
 use tanist_platform::thread_priority::lower_priority;
 
-/// A plan for a large cluster takes seconds, so the node refuses further requests.
+/// How many jobs may wait for a planning thread. The node refuses further requests, because each
+/// plan for a large cluster takes seconds.
 const WAITING_JOBS_MAX: usize = 8;
 
-/// Everybody may ask for previews. So they have a thread of their own, and changes need not wait
-/// for them.
+/// The two threads that make plans: one for requested changes, and one for previews. Everybody may
+/// ask for previews, so they must not delay real changes.
 #[derive(Debug)]
 pub struct Planners {
     pub changes: mpsc::Sender<Box<PlanningJob>>,
     pub previews: mpsc::Sender<Box<PlanningJob>>,
-    /// The results of both.
+    /// The finished plans of both threads.
     pub planned: mpsc::Receiver<Event>,
 }
 

@@ -27,7 +27,7 @@ struct Current<T> {
 impl<T: Clone + 'static> Reloadable<T> {
     /// Loads the value, and again each time that one of the files has changed.
     ///
-    /// Errors: those of the first time. Later, the old value stays in use.
+    /// Errors: the first load has failed. If a later load fails, the old value stays in use.
     pub fn new<E: Error + Send + Sync + 'static>(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, E> + Send + Sync + 'static,
@@ -72,7 +72,8 @@ impl<T: Clone + 'static> Reloadable<T> {
                         error: None,
                     }
                 }
-                // Perhaps only one of the files is there yet. The next call tries again.
+                // Perhaps only one of the files has been replaced so far. The next call tries
+                // again.
                 Err(error) => {
                     let error = format!("{error:#}");
                     if current.error.as_ref() != Some(&error) {

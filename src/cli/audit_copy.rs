@@ -90,7 +90,9 @@ fn check_backup(file: &mut InputFile, head: Option<ChainHead>) -> io::Result<(bo
         Err(error) => return Ok((false, format!("broken: {error:#}"))),
     };
 
-    // An older state would hide later records from a restore, such as the end of a role.
+    // A restore ends at the last record that the backup's state names. If the state is older than
+    // the expected `head`, a restore would drop later records, such as one that takes a person's
+    // role away.
     let last = backup.state.head.index;
     if head.is_some_and(|head| head.index > last) {
         return Ok((
@@ -139,7 +141,8 @@ pub(super) fn export(
     write_range(open(&copy, range.first)?, range, part, out)
 }
 
-/// Returns the lines of a verified export from a record on, with the header that they need.
+/// Returns the lines of a verified export from the record `from` on. They follow a header that is
+/// adjusted to this new beginning.
 fn lines_from(
     file: &mut InputFile,
     mut header: ExportHeader,
@@ -181,7 +184,8 @@ fn write_range(
     Ok(ExitStatus::Yes)
 }
 
-/// People can name a data directory, or the folder of the audit log in it.
+/// Returns the folder of the audit log. `path` can be a node's data directory, or the audit log's
+/// folder itself.
 fn audit_folder(path: &Path) -> PathBuf {
     let inner = path.join("audit");
     if inner.is_dir() {

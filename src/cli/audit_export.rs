@@ -45,7 +45,8 @@ pub(super) async fn ask(
     let mut input = InputFile::open(file, &std::env::temp_dir())?;
     let (header, head) = verify(&mut input, file)?;
     let is_part = header.is_part();
-    // A replay also rests on earlier records, such as the settings.
+    // A replay needs an export that begins with the first record, because it also reads records
+    // from before the incident, such as the settings.
     ensure!(
         header.after == ChainHead::GENESIS
             || !matches!(query, Query::Single(RequestBody::Replay(_))),
@@ -98,7 +99,8 @@ pub(super) async fn ask(
     status
 }
 
-/// Returns the header and the last record. Answers from changed evidence would prove nothing.
+/// Verifies the hash chain of an export, and returns its header and its head. Fails if the export
+/// was changed, because answers from it would prove nothing.
 pub(super) fn verify(
     input: &mut InputFile,
     file: &Path,
@@ -117,11 +119,13 @@ pub(super) fn verify(
 
 struct Export {
     reader: HistoryReader,
-    /// Stands for the records before a part, because a store must begin with record 1.
+    /// A gap that stands for the records before the export's first one. The temporary audit log
+    /// needs it, because it must begin with record 1.
     left_out: AuditGap,
     /// When the last record was written, in milliseconds since 1970 UTC.
     last_wall_ms: u64,
-    /// The time after a part whose later records were left out.
+    /// The period after the export's last record, if `--until` has left out later records. The
+    /// export says nothing about that period.
     cut_off: Option<Period>,
 }
 
@@ -180,7 +184,8 @@ impl Respondent for Export {
         let mut body = body.clone();
         body.fix_times(clock.utc());
 
-        // The records do not have the brokers' session timeout.
+        // The audit records do not contain the brokers' session timeout, so the answers below
+        // assume the default.
         let mut answer = match &body {
             RequestBody::AuditList(search) => self.reader.list(search, clock.wall_ms()).await,
             RequestBody::Incidents {
@@ -214,7 +219,8 @@ impl Respondent for Export {
             explanation.lines.push(advice.to_owned());
         }
 
-        // An incident that is open at the end of a part may have ended long ago.
+        // If the export ends early, an incident that is open at its end may have ended long ago.
+        // Tell the reader which period is unknown.
         match (self.cut_off, &mut answer) {
             (Some(later), OperatorResponse::Explained(explanation)) => {
                 explanation.lines.push(unknown_period(later));

@@ -65,7 +65,8 @@ pub(super) async fn run(
     let mut file = InputFile(file);
     let backup = written.and_then(|()| check(&mut file)).map_err(|error| {
         if !is_streamed {
-            // If the file stays, a restore refuses it.
+            // Ignore a failure to delete the invalid file, because a restore would refuse that file
+            // anyway.
             let _ = fs::remove_file(path);
         }
         error.context("no backup was made: try again, or use another node")
@@ -92,7 +93,7 @@ pub(super) struct Backup {
 }
 
 impl Backup {
-    /// Says what it has, and which records it lacks.
+    /// Says up to which audit record the backup reaches, and which records it lacks.
     pub(super) fn summary(&self, format: OutputFormat) -> String {
         let Self { state, digest, .. } = self;
         let missing = MissingAuditRecords {
@@ -184,7 +185,8 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
         "its audit log lacks the first records"
     );
 
-    // A restore ends at the state, so it would lack the record that names a later gap.
+    // The saved state must know every gap of the export. A restore stops at the state's last
+    // record, so it would lack the later audit record that explains a newer gap.
     for gap in &gaps {
         ensure!(
             state.audit_gaps.iter().any(|known| known.covers(gap)),
@@ -204,8 +206,11 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
     })
 }
 
-/// Checks only the part that a restore uses. Otherwise a gap that somebody has invented behind it
-/// would switch off the check of the state, and leave no trace in the restored log.
+/// Returns whether the backup's audit log has gaps up to `head`, where a restore ends.
+///
+/// With gaps, the saved state cannot be checked against the records. Gaps after `head` are
+/// therefore ignored. Otherwise somebody could invent one to switch that check off, and it would
+/// leave no trace in the restored log.
 fn has_gaps_up_to(file: &mut InputFile, head: ChainHead) -> anyhow::Result<bool> {
     let is_later = |line: &Vec<u8>| match gap_from_line(line) {
         Some(gap) => gap.end.index > head.index,
@@ -222,9 +227,9 @@ fn has_gaps_up_to(file: &mut InputFile, head: ChainHead) -> anyhow::Result<bool>
 /// Returns the state that follows from the records.
 ///
 /// The hash chain does not cover the saved state, so anybody who can edit the file could give
-/// themselves a role there. The saved state is therefore not used. Only its settings, which include
-/// roles and tokens, must agree: another version of Tanist may derive other details differently,
-/// and that must not make an old backup useless.
+/// themselves a role there. The saved state is therefore only compared with the derived one, and
+/// only their settings must agree, which include roles and tokens. Another version of Tanist may
+/// derive other details differently, and that must not make an old backup useless.
 fn derive_state(file: &mut InputFile, saved: &State) -> anyhow::Result<State> {
     let mut state = State::default();
     for line in record_lines(file)? {

@@ -155,9 +155,12 @@ mod tests {
         }
     }
 
-    /// Types the lines, and returns what the chat writes and the node gets. `script` has one turn
-    /// of the model on each line: `tool {arguments}` after a `>`, the status of a failed request
-    /// after a `!`, the beginning of its text before `...`, or its text.
+    /// Types the lines of `typed` into a chat. Returns the chat's output, and the node with the
+    /// requests that it got.
+    ///
+    /// Each line of `script` is one turn of the model. `> tool {arguments}` calls a tool. `!401` is
+    /// a request that fails with this status. A line that ends in `...` is an unfinished text, and
+    /// any other line is a finished text.
     async fn converse(script: &str, typed: &[&str]) -> (String, ScriptedNode) {
         let turn = |line: &str| match (line.strip_prefix('>'), line.strip_prefix('!')) {
             (Some(calls), _) => {
@@ -254,7 +257,7 @@ mod tests {
                 "Approve chg-4.",
                 1,
             ),
-            // Mistakes go back to the model.
+            // A wrong tool call returns its error to the model, and sends no request to the node.
             (
                 "> restart_check {\"broker\":\"x\"}\nWhich broker?",
                 "Which broker?",

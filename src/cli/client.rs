@@ -19,8 +19,9 @@ use tanist_model::basics::ids::RequestId;
 use tanist_model::operator::request::{OPERATOR_VERSION, RequestBody};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer than the trio the client waits. The server waits 3 s longer, and its response
-/// should arrive first.
+/// Each request has a time within which the trio must answer, and the client waits this much
+/// longer. The node's server gives up 3 s after that time, and its response should arrive before
+/// the client gives up.
 const ANSWER_MARGIN: Duration = Duration::from_secs(8);
 
 /// Sends a request once. To repeat it, use the same `id`: the node then carries it out only once.
@@ -106,7 +107,7 @@ pub(super) async fn send(
 
 /// Returns a client and the beginning of its URLs.
 fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, String), TlsError> {
-    // It fails only if there is a provider already.
+    // Installing rustls's crypto provider fails only if one is installed already.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
     let unusable = |error: reqwest::Error| {
         TlsError::Unusable(anyhow::Error::new(error).root_cause().to_string())
@@ -139,7 +140,8 @@ fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, Strin
     Ok((builder.build().map_err(unusable)?, origin))
 }
 
-/// Most plans take much less.
+/// After this time, the command tells the person that Tanist is still planning. Most plans take
+/// much less.
 const PLANNING_NOTICE_AFTER: Duration = Duration::from_secs(3);
 
 /// Returns the answer of a node to `tanist status`.
@@ -219,8 +221,8 @@ impl ApiEndpoint {
             return answer;
         }
 
-        // The notice must not get into the output, which may be JSON. The answer counts even if it
-        // cannot be written.
+        // Write the notice to standard error, because standard output may be JSON. If that fails,
+        // still wait for the answer.
         let _ = writeln!(
             std::io::stderr(),
             "Tanist is planning. In a large cluster, this can take a minute."
@@ -244,7 +246,8 @@ impl ApiEndpoint {
         if matches!(first, Err(AskError::Unreachable { .. })) {
             for other in others {
                 match send(other, tls.as_ref(), token.as_ref(), id, body).await {
-                    // The error about the first node says more.
+                    // Try the next node. If none can be reached, return the error about the first
+                    // node, which is the most useful one.
                     Err(AskError::Unreachable { .. }) => {}
                     answer => return answer,
                 }

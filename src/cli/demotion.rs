@@ -23,11 +23,13 @@ use tanist_text::render;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Two minutes. That is enough for thousands of partitions.
+/// How many times a command polls the status while leaders move. That makes two minutes, which is
+/// enough for thousands of partitions.
 const POLLS_MAX: u32 = 600;
 
-/// Three seconds. The metadata of a node can show the old leaders for a moment after a demotion has
-/// ended, and its second plan takes a moment too.
+/// How many more times a command polls after the leaders seem to have stopped moving. That makes
+/// three seconds. A node's metadata can show the old leaders for a moment after a demotion has
+/// ended. If Tanist plans the demotion again, that takes a moment too.
 const METADATA_POLLS_MAX: u32 = 15;
 
 /// Waits until a demotion or promotion has ended or waits for something else, and writes how far it
@@ -143,7 +145,8 @@ async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>
             return false;
         }
 
-        // The guard often holds a step back for a moment.
+        // Keep waiting if the change is only delayed. The guard, for example, often holds a step
+        // back for a moment.
         let goes_on = matches!(
             change.waits,
             None | Some(ChangeWait::Held(_) | ChangeWait::RecentFailure(_) | ChangeWait::Review)
@@ -153,7 +156,8 @@ async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>
     let mut last = None;
 
     for _ in 0..POLLS_MAX {
-        // A node that does not lead learns of the change a moment after the answer.
+        // Sleep first. A node that is not the trio leader learns of the change only a moment after
+        // the request was answered.
         tokio::time::sleep(POLL_INTERVAL).await;
         let OperatorResponse::Status(status) = node.ask(&RequestBody::Status).await? else {
             break;

@@ -37,8 +37,8 @@ use tanist_model::kafka::hidden::HiddenPartitions;
 use tanist_model::kafka::timeouts::{self, BrokerTimeout};
 use tanist_text::render;
 
-/// Prints the commands that grant the permissions that these settings need, if they take none from
-/// anybody else.
+/// Prints the commands that grant Tanist the permissions that these settings need. It takes care
+/// that a new ACL does not lock other users out of a resource.
 pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus> {
     let (connection, _) = connect(&KafkaAccess::from_settings(settings)).await?;
     let text = match resources_safe_to_extend(&connection).await {
@@ -82,14 +82,16 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
 async fn resources_safe_to_extend(
     connection: &Connection,
 ) -> Result<BTreeSet<AclResource>, WireError> {
-    // If everybody may do everything, this user also has permissions that Tanist does not need.
+    // Find out for each type of resource whether Kafka restricts it. If it does not, this user has
+    // all permissions there, including those that Tanist does not need.
     let cluster = connection.allowed(DOCTOR_TIMEOUT).await?.body;
     let topic = connection
         .allowed_on_topic(UNUSED_NAME, DOCTOR_TIMEOUT)
         .await?
         .body;
 
-    // Every broker checks the permission first, even if it is not the group's coordinator.
+    // Any broker can answer this, because a broker checks the permission before it checks whether
+    // it is the group's coordinator.
     let group = connection
         .commits(&[UNUSED_NAME.to_owned()], DOCTOR_TIMEOUT)
         .await?
@@ -111,7 +113,7 @@ async fn resources_safe_to_extend(
         .collect();
     let with_acls = match connection.resources_with_acls(DOCTOR_TIMEOUT).await {
         Ok(response) => response.body,
-        // The user may not describe the cluster, so an ACL for the cluster comes first.
+        // This user may not list the ACLs. It first needs an ACL that lets it describe the cluster.
         Err(WireError::Denied { .. }) => BTreeSet::new(),
         Err(error) => return Err(error),
     };
@@ -131,14 +133,15 @@ pub(super) async fn run(
     let (connection, cluster) = match connect(&kafka).await {
         Ok(connected) => connected,
         Err(error) => {
-            // People choose a model before they have a cluster. The exit status is about Kafka.
+            // Examine the language model even without Kafka, because people choose a model before
+            // they have a cluster. The exit status still reports the error about Kafka.
             examine_model(&settings.llm, false, style).await?;
             return Err(error);
         }
     };
 
-    // This is no error: a file with only the brokers names the default data directory, which can
-    // belong to a node for another cluster.
+    // Only warn if the data directory belongs to another cluster. A settings file that names only
+    // the brokers gets the default data directory, which a node for another cluster may use.
     if matches!(mode_source, ModeSource::SettingsFile)
         && let Ok(stored) = read_cluster_id(settings)
         && stored.0 != cluster.cluster_id
@@ -189,7 +192,8 @@ pub(super) async fn run(
     })
 }
 
-/// Adds what needs a connection to each broker to the checkup that a node makes too.
+/// Runs the checkup that a running node also makes, and adds three checks that need a connection to
+/// each broker: unusable brokers, partitions that this user cannot see, and the brokers' timeouts.
 async fn check_all_brokers(
     kafka: &KafkaAccess,
     connection: &Connection,
@@ -256,7 +260,8 @@ async fn connect_to(
 fn address_problem(error: &WireError) -> AddressProblem {
     match error {
         WireError::Unreachable { why, .. } => AddressProblem::Unreachable(why.to_string()),
-        // The whole error advises another password, but a broker has just accepted this one.
+        // Keep only the broker's reason. The full error text advises checking the password, but
+        // another connection has just authenticated with that password.
         WireError::AuthenticationFailed {
             error: AuthenticationError {
                 refusal: Some(why), ..
@@ -267,10 +272,12 @@ fn address_problem(error: &WireError) -> AddressProblem {
     }
 }
 
-/// Returns the broker that responds on this connection, if it is known not to be the expected one.
+/// Detects an address that leads to the wrong broker. Returns the broker that responds on this
+/// connection if it is certainly not `expected`.
 ///
-/// No response names its sender, but a broker describes only its own settings. A refusal alone
-/// proves nothing, because a managed service may refuse the settings of all brokers.
+/// Kafka's responses do not name their sender, but a broker describes only its own settings. A
+/// refusal to describe those of `expected` proves nothing by itself, because a managed service may
+/// refuse to describe any broker's settings.
 async fn other_broker(
     connection: &Connection,
     expected: i32,
@@ -282,7 +289,8 @@ async fn other_broker(
         .settings(&own, &names, DOCTOR_TIMEOUT)
         .await
         .ok()?;
-    // A broker logs each wrong ID, so do not ask a healthy one about the others.
+    // Ask about the other broker IDs only if the expected one was refused. A broker writes each
+    // request with a wrong ID to its log.
     if !matches!(
         response.body.refused.as_slice(),
         [(_, ResponseError::InvalidRequest)]
@@ -310,8 +318,9 @@ async fn other_broker(
     }
 }
 
-/// Looks for replicas of topics that this user may not describe. A broker that does not list its
-/// log directories adds none; the check of that ability reports a missing permission.
+/// Looks in the brokers' log directories for partitions of topics that this user may not describe.
+/// A broker that does not list its log directories is skipped. Another check reports a missing
+/// permission to list them.
 async fn hidden_partitions(
     connections: &BTreeMap<BrokerId, Connection>,
 ) -> Option<HiddenPartitions> {
@@ -395,8 +404,8 @@ async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Bo
         return None;
     };
 
-    // Without an entry for the socket, the settings name the default one, which can belong to a
-    // node for another cluster.
+    // Check the node's cluster. If the settings file names no socket, the default socket is used,
+    // and a node for another cluster may listen there.
     status
         .cluster
         .as_ref()

@@ -27,7 +27,8 @@ pub(super) fn what_if_in(file: &Path, question: &WhatIf) -> anyhow::Result<Opera
     Ok(with_progress_bar(&cluster, question))
 }
 
-/// Tries the failures here. That can take many seconds, which the node does not have to spend.
+/// Gets a snapshot from the node, and tries each single failure on it in this process. That can
+/// take many seconds, so it is not left to the node.
 pub(super) async fn single_failures(
     node: &mut ApiEndpoint,
     question: &WhatIf,

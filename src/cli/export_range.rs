@@ -1,7 +1,7 @@
 //! Finds the records for `tanist audit export --since --until`.
 //!
-//! The hash chain allows no holes. If the clock has jumped, the range therefore also has records
-//! from outside of the period.
+//! An export is one unbroken range of audit records, because the hash chain allows no holes. If a
+//! clock has jumped, the range can therefore include records whose times are outside the period.
 
 use std::io;
 
@@ -27,7 +27,8 @@ pub(super) struct ExportRange {
     pub(super) first: RecordIndex,
     /// `None` means the end of the log.
     last: Option<RecordIndex>,
-    /// The exported gaps that no exported record has named yet.
+    /// The gaps in the export whose audit record has not been exported yet. Each gap is named by a
+    /// later audit record.
     unrecorded: Vec<AuditGap>,
 }
 
@@ -40,8 +41,9 @@ impl ExportRange {
         }
     }
 
-    /// Includes lost records at either edge, because their times are not known. Otherwise, the
-    /// export would pass as complete.
+    /// Returns the range from the `first` to the `last` record of a period. A gap of lost records
+    /// at either edge is included, because those records may belong to the period. Without the gap,
+    /// the export would look complete.
     fn of_period(
         first: Option<RecordIndex>,
         last: Option<RecordIndex>,
@@ -128,8 +130,9 @@ impl ExportRange {
         Self::of_period(first, last, gaps)
     }
 
-    /// Takes the next exported line, and returns whether it is the last one. A gap passes the
-    /// verification only with the later record that names it, so the export goes on until then.
+    /// Takes the next exported line, and returns whether the export ends with it. A gap passes
+    /// verification only together with the later audit record that names it. So the export goes on
+    /// past `last` until each of its gaps is named.
     pub(super) fn ends_with(&mut self, line: &[u8]) -> bool {
         let Some(last) = self.last else { return false };
         let Ok(link) = from_line(line) else {
@@ -142,8 +145,8 @@ impl ExportRange {
     }
 }
 
-/// Returns the first line of an export. The records alone would not show that `--until` has left
-/// out later ones.
+/// Returns the header line of an export, marked with `ends_early` if `--until` was given. The
+/// records alone would not show that later ones were left out.
 pub(super) fn marked_header(line: Vec<u8>, part: ExportPart) -> anyhow::Result<Vec<u8>> {
     if part.until.is_none() {
         return Ok(line);

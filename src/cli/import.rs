@@ -14,7 +14,8 @@ use crate::command_language::output::OutputFormat;
 use crate::config::import::{Imported, NewFile, Sources, import};
 use tanist_text::render;
 
-/// In bytes. Truststores with all public authorities have about 200 KiB.
+/// The size limit of a file that the import reads. Truststores with all public authorities have
+/// about 200 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 pub(super) fn run(
@@ -66,7 +67,8 @@ impl Properties {
     }
 }
 
-/// `refusal` stands before the problems, if there are any.
+/// Converts the properties of a Kafka client into settings, and writes their secrets into the
+/// folder `secrets`. If the properties have problems, the error message begins with `refusal`.
 pub(super) fn import_properties(
     properties: &Properties,
     secrets: &Path,

@@ -141,8 +141,8 @@ pub(super) async fn find_cluster_id(settings: &Settings) -> anyhow::Result<Clust
         })
 }
 
-/// Fails if only the Raft store was removed. The old records would be taken for the new ones with
-/// the same numbers.
+/// Fails if the data directory has an audit log but no Raft store. The old audit records would be
+/// mistaken for new ones with the same numbers.
 fn refuse_old_audit_log(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
     let audit = node::audit_options(settings, cluster).dir;
     if audit.try_exists()? && !raft_dir(settings).try_exists()? {
@@ -160,7 +160,9 @@ async fn ask_peers(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<(
     for peer in settings.other_peers() {
         let response = node::refusal_by_peer(settings, cluster, Admission::default(), peer).await;
 
-        // The certificates may come later, and the other nodes learn a new name when they restart.
+        // Two problems are acceptable here. The check may fail, because the certificates can be
+        // installed later. And the other node may not know this node's ID yet: it learns the ID
+        // when it restarts.
         if let Ok(Some(refusal)) = response
             && !refusal.is_unknown_node()
         {
@@ -176,7 +178,8 @@ pub(super) async fn refuse_if_old_node_runs(
     settings: &Settings,
     cluster: &ClusterId,
 ) -> anyhow::Result<()> {
-    // Only an empty node accepts a member of an unknown trio.
+    // Pretend to be a member of a new trio. Only an empty node accepts such a member, so a node
+    // with data refuses the handshake.
     let id = raft_id(settings.node.id, Uuid::new_v4().as_bytes());
     let stranger = RecoveredState::new_trio([id].into());
 

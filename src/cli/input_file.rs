@@ -21,7 +21,8 @@ pub(super) fn is_standard_stream(path: &Path) -> bool {
 pub(super) struct InputFile(pub(super) File);
 
 impl InputFile {
-    /// A pipe gives its content only once, so it is copied to a nameless file in `copy_folder`.
+    /// Opens a file, or standard input for `-`. A pipe can be read only once, so its content is
+    /// copied to a nameless file in `copy_folder`.
     pub(super) fn open(path: &Path, copy_folder: &Path) -> anyhow::Result<Self> {
         let opened = if is_standard_stream(path) {
             io::stdin().as_fd().try_clone_to_owned().map(File::from)

@@ -13,11 +13,13 @@ pub(super) const BOOTSTRAP_SERVERS: &str = "KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS";
 const NAME: &str = "KAFKA_CLUSTERS_0_NAME";
 const PORT: &str = "SERVER_PORT";
 
-/// A compose file that was written for kafka-ui publishes this port, unless it sets another one.
+/// The default port of kafka-ui. A compose file that was written for kafka-ui publishes this port,
+/// unless it sets another one.
 const DEFAULT_PORT: u16 = 8080;
 
-/// The properties of a Kafka client that have a variable of their own, after [`CLUSTER`]. All
-/// others follow `PROPERTIES_`.
+/// The Kafka client properties for which kafka-ui has a special variable, each with the part of the
+/// variable's name after [`CLUSTER`]. For all other properties, that part begins with
+/// `PROPERTIES_`.
 const OWN_VARIABLES: [(&str, &str); 5] = [
     ("bootstrap.servers", "BOOTSTRAPSERVERS"),
     ("ssl.truststore.location", "SSL_TRUSTSTORELOCATION"),
@@ -26,7 +28,8 @@ const OWN_VARIABLES: [(&str, &str); 5] = [
     ("ssl.keystore.password", "SSL_KEYSTOREPASSWORD"),
 ];
 
-/// How the other variables of kafka-ui begin, and what applies instead. The first match counts.
+/// The prefixes of the kafka-ui variables that Tanist ignores, each with a text that says what
+/// Tanist does instead. A variable belongs to the first entry that matches.
 const UNUSED: [(&[&str], &str); 9] = [
     (
         &[

@@ -14,7 +14,7 @@ use crate::command_language::exit::ExitStatus;
 const PROGRAM: &str = "tanist";
 
 pub(super) fn write_completions(shell: Shell, to: &mut dyn Write) -> anyhow::Result<ExitStatus> {
-    // clap panics if it cannot write.
+    // Generate the script into a buffer first, because clap panics if a write fails.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Arguments::command(), PROGRAM, &mut script);
     to.write_all(&script)?;

@@ -18,13 +18,13 @@ use crate::server::mcp::{AssistantServer, AssistedNode};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::operator::request::RequestBody;
 
-/// As much as a pipe of Linux holds.
+/// The size of the buffer for answers to the assistant. A pipe on Linux holds the same amount.
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Serves until the assistant closes the connection.
 pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
     if io::stdin().is_terminal() {
-        // Standard output belongs to the protocol.
+        // Write the hint to standard error, because standard output carries the MCP messages.
         writeln!(
             io::stderr(),
             "AI assistants start this command themselves. To add it to Claude Code, press Ctrl+C \
@@ -35,7 +35,8 @@ pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
     let input = File::from_std(io::stdin().as_fd().try_clone_to_owned()?.into());
     let mut output = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
 
-    // rmcp goes on after a failed write, so this function writes the answers itself.
+    // rmcp keeps running after a write has failed. So it writes into a buffer, and this function
+    // copies the answers to standard output, and ends if that fails.
     let (writer, mut answers) = tokio::io::duplex(BUFFER_BYTES);
     let (served, _) = tokio::try_join!(
         async { Ok(answer_requests(node, input, writer).await) },

@@ -16,7 +16,8 @@ use tanist_model::settings::definition::ListItem as _;
 /// How the name of the temporary folder begins.
 const FOLDER: &str = "tanist";
 
-/// The settings that messages name, and the properties of a Kafka client from which they come.
+/// Tanist's settings that appear in error messages, each with the Kafka client property from which
+/// it comes.
 const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
     ("kafka.bootstrap.servers", "bootstrap.servers"),
     ("kafka.brokers_security.protocol", "security.protocol"),
@@ -43,7 +44,8 @@ const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
     ),
 ];
 
-/// The same for the copies of secrets in the temporary folder.
+/// The files with secrets in the temporary folder, each with the Kafka client property from which
+/// it comes.
 const PROPERTY_OF_FILE: [(&str, &str); 4] = [
     ("/kafka.password", "sasl.jaas.config"),
     ("/kafka-ca.crt", "ssl.truststore.location"),
@@ -140,8 +142,8 @@ impl NamedCluster {
         ))
     }
 
-    /// Returns the error with the names that this person has written, instead of the settings of a
-    /// file that does not exist.
+    /// Rewrites an error, so that it names the arguments, properties or variables that the person
+    /// has given. The original names Tanist's settings, but this person has no settings file.
     pub(super) fn reworded(&self, error: &anyhow::Error) -> CommandError {
         CommandError {
             status: ExitStatus::of_error(error),
@@ -149,7 +151,8 @@ impl NamedCluster {
         }
     }
 
-    /// Lets a running node do the same, for example after a password has changed.
+    /// Returns a function that rewrites a message as `reworded` does. The running node uses it for
+    /// later errors, for example after a password has changed.
     pub(super) fn reword(self: &Arc<Self>) -> Reword {
         let named = Arc::clone(self);
         Arc::new(move |message| named.reworded_text(message))
@@ -174,7 +177,8 @@ impl NamedCluster {
         let mut before = "";
         for piece in message.split_inclusive(is_end) {
             let word = piece.trim_end_matches(is_end).trim_end_matches('.');
-            // The brokers have settings with the same names.
+            // Leave a name unchanged after the word "brokers'". It is then a setting of the
+            // brokers, which has the same name as the client's property.
             let own = if before == "brokers'" {
                 None
             } else {
@@ -187,8 +191,8 @@ impl NamedCluster {
         reworded
     }
 
-    /// Returns what this person calls a property or a temporary file. `None` if the word is
-    /// neither.
+    /// If `word` is a Kafka client property or a temporary file with a secret, returns the name
+    /// under which the person has set it. Returns `None` for any other word.
     fn own_name_of(&self, word: &str) -> Option<String> {
         let is_temporary = Path::new(word)
             .parent()?

@@ -20,7 +20,8 @@ pub(super) fn run(
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
-    // A file in any other folder would pause nothing.
+    // Check that this is really a node's data directory. A pause file in any other folder would
+    // pause nothing.
     let dir = &settings.node.data_dir;
     anyhow::ensure!(
         dir.join(CLUSTER_FILE).exists(),

@@ -2,10 +2,10 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-/// Units: columns of the terminal.
+/// The width of the bar, in columns of the terminal.
 const WIDTH: usize = 40;
 
-/// It disappears when it is dropped.
+/// A progress bar on standard error. Dropping this value removes it from the terminal.
 pub(super) struct ProgressBar {
     /// What it counts, such as "failures".
     pub(super) of: &'static str,
@@ -27,7 +27,7 @@ impl Drop for ProgressBar {
 fn replace_line(line: &str) {
     let mut terminal = std::io::stderr();
     if terminal.is_terminal() {
-        // The answer counts even if the bar cannot be written.
+        // Ignore the error: the command must go on even if the bar cannot be written.
         let _ = write!(terminal, "\r\x1b[K{line}");
     }
 }

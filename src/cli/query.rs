@@ -173,7 +173,8 @@ async fn run_request(
     }
 }
 
-/// Writes all records that match. A problem is an error, so that its text stays out of the file.
+/// Writes all matching audit records as CSV. A problem is returned as an error instead of being
+/// written to `out`, so that its text does not end up in the CSV file.
 pub(super) async fn export_csv(
     node: &mut impl Respondent,
     search: AuditSearch,

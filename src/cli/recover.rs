@@ -74,9 +74,10 @@ pub(super) async fn run(
 
 /// Returns whether this node has begun a trio that no other node has joined yet.
 ///
-/// A marker file would not do: after the others have joined, the next loss needs a new recovery.
+/// This is read from the members in the Raft log. A marker file would still exist after the other
+/// nodes have joined, and would wrongly skip the recovery after the next loss.
 fn is_alone_in_new_trio(settings: &Settings) -> anyhow::Result<bool> {
-    // A restore writes this file last.
+    // A restore writes the cluster file last, so no restore has finished if that file is missing.
     if !settings.node.data_dir.join(CLUSTER_FILE).try_exists()? {
         return Ok(false);
     }
@@ -107,8 +108,9 @@ async fn continue_alone(settings: &Settings) -> anyhow::Result<ClusterId> {
     // While the store is open, this node cannot run.
     let dir = raft_dir(settings);
     let store = RaftStore::open(&dir, &owner)?;
-    // The audit log may lack records from before the snapshot. The next start finds them with the
-    // old entries and the checkpoint, so the new store needs both.
+    // Load all Raft entries, including those before the snapshot. The audit log may still lack some
+    // of their records. The next start adds those records from the entries and the checkpoint, so
+    // the new store needs both.
     let log = store.recover(u64::MAX)?;
     log.check()?;
     ensure!(
@@ -143,7 +145,8 @@ async fn continue_alone(settings: &Settings) -> anyhow::Result<ClusterId> {
 
 /// Fills an empty data directory. Writes nothing before all checks have passed.
 async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> {
-    // In a container, only the data directory may be writable.
+    // A backup from a pipe is copied to a file first. Prefer the data directory for that file,
+    // because a container may have no other writable folder.
     let mut file = if settings.node.data_dir.is_dir() {
         InputFile::open(path, &settings.node.data_dir)?
     } else {
@@ -271,7 +274,8 @@ fn replay(log: &RecoveredState) -> anyhow::Result<State> {
     Ok(state)
 }
 
-/// Returns the Unix user of this process. Anybody can set variables such as `SUDO_USER`.
+/// Returns the name of this process's effective Unix user. It does not use variables such as
+/// `SUDO_USER`, because anybody can set them.
 fn person() -> Person {
     recorded_name(Uid::effective())
 }

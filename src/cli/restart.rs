@@ -1,9 +1,9 @@
 //! `tanist restart`: asks the nodes who is next, and runs the person's command for that broker or
 //! controller.
 //!
-//! The command never leaves this process. Before it runs, the nodes have recorded that it will.
-//! After a lost response, the call compares their audit record with what it has really done, and
-//! corrects the record.
+//! The person's command is never sent to the nodes. Before it runs, the nodes record in the audit
+//! log that it will. If their response is lost, that audit record can be wrong. This process then
+//! compares the record with what it has really run, and reports the correction.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -30,11 +30,11 @@ use tanist_text::render::{self, Style};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A command runs only this soon after the question whether it may. Otherwise, this machine may
-/// have been asleep.
+/// A restart command is started only within this time after asking the nodes whether it may run. If
+/// more time has passed, this machine may have been asleep, and the answer may be out of date.
 const CHECK_VALID_FOR: Duration = Duration::from_secs(8);
 
-/// Shorter waits are normal, so the call does not mention them.
+/// The progress output mentions a wait only after this time, because shorter waits are normal.
 const WAIT_SHOWN_AFTER: Duration = Duration::from_secs(10);
 
 impl RestartCall {
@@ -128,13 +128,15 @@ struct Runner<'a> {
     call: RequestId,
     arguments: CallArguments,
     running: BTreeMap<KafkaProcess, Child>,
-    /// The step that reports each command that has ended.
+    /// For each broker or controller whose command has ended, the step that reports the result to
+    /// the nodes.
     ended: BTreeMap<KafkaProcess, RestartStep>,
 }
 
 impl Runner<'_> {
-    /// Returns the restart when this call has nothing more to do. It never kills a command, which
-    /// may be installing a patch.
+    /// Drives the rolling restart until this process has nothing more to do, and returns the
+    /// restart's state. It never kills a running command, because the command may be installing a
+    /// patch.
     async fn run(
         &mut self,
         progress: &mut ProgressLines,
@@ -185,7 +187,9 @@ impl Runner<'_> {
         }
     }
 
-    /// Returns the step that corrects the audit record of a command which does not run here.
+    /// Looks for a command that the nodes have recorded as running, but that does not run in this
+    /// process. Returns the step that reports its result, or that reports that it was never
+    /// started.
     fn unreported_result(&self, restart: &Restart) -> Option<RestartStep> {
         let recorded = restart.in_phase(|phase| matches!(phase, RestartPhase::CommandRuns { .. }));
         let process = recorded
@@ -252,8 +256,8 @@ impl Runner<'_> {
         });
     }
 
-    /// Tells the nodes that this call ends early, so that chosen brokers get their leadership back
-    /// at once.
+    /// Tells the nodes that this `tanist restart` ends early. The brokers that were chosen for the
+    /// next restart then get their leadership back at once.
     async fn stop(&mut self) {
         if let Ok(OperatorResponse::Restart(view)) =
             self.node.ask(&RequestBody::RestartStatus).await
@@ -320,7 +324,8 @@ impl ProgressLines {
             }
         }
 
-        // The line about the phase has said this already.
+        // Do not mention the wait for a process to return, because the line about its phase has
+        // said that already.
         let next = view
             .next
             .as_ref()

@@ -22,7 +22,8 @@ use tanist_text::render::formatting::{join_and, shell_word};
 
 const PEER_PORT: u16 = 7401;
 
-/// The web page of a node is this far above its port for the other nodes.
+/// The port of a node's web page is this much higher than the port on which it listens for the
+/// other nodes.
 const PAGE_PORT_OFFSET: u16 = 2;
 
 /// The distance between the ports of two nodes on one machine.
@@ -195,7 +196,8 @@ async fn prepare_data_directories(nodes: &[Settings]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The files stay if Kafka does not respond, because people may have to add credentials to them.
+/// Returns the closing message for a trio on this machine. If the data directories could not be
+/// prepared, the settings files are kept, because people may only have to add credentials to them.
 fn local_result(arguments: &SetupArguments, prepared: anyhow::Result<()>) -> String {
     let folder = shell_word(&arguments.folder.to_string_lossy());
     if let Err(error) = prepared {

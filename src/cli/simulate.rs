@@ -126,7 +126,8 @@ fn scenario(
         writeln!(std::io::stderr(), "{}: {failure}", file.display())?;
     }
 
-    // People also save the exact output, such as that of `--timeline`.
+    // A file may hold the exact output, such as that of `--timeline`, instead of the usual masked
+    // one. That does not count as a difference.
     let other = if answers == ScenarioOutput::RewriteFile || text == played.exact_text {
         None
     } else {

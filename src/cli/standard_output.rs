@@ -1,12 +1,14 @@
 //! Standard output, whose reader may leave early, as in `tanist audit export | head`.
 //!
-//! The default action of SIGPIPE would leave temporary copies of records and secrets behind.
+//! The program handles the broken pipe as an error. If SIGPIPE killed the process instead,
+//! temporary copies of audit records and secrets would be left behind.
 
 use std::io::{self, Write};
 
 use crate::command_language::exit::ClosedOutput;
 
-/// Marks its broken pipe, so that it differs from a broken connection.
+/// Writes to standard output. It marks a broken pipe as `ClosedOutput`, so that callers can tell it
+/// from a broken network connection.
 pub(super) struct StandardOutput;
 
 impl Write for StandardOutput {

@@ -1,5 +1,5 @@
-//! The token with which the command line names its person. It is never an argument, because other
-//! users can see those.
+//! Reads the token that identifies the person to a node. The token is never a command-line
+//! argument, because other users of the machine can see arguments.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader};
@@ -35,7 +35,8 @@ pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> 
     Ok(Some(token.into()))
 }
 
-/// Reads without a buffer, because the rest belongs to the command, such as `tanist mcp`.
+/// Reads the first line of standard input byte by byte. A buffer could swallow the following input,
+/// which a command such as `tanist mcp` needs.
 fn first_line_of_input() -> io::Result<String> {
     let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut line = String::new();

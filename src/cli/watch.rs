@@ -46,8 +46,8 @@ use tanist_text::render::formatting::shell_word;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// A node for one question reads the sizes of the logs this often, so that it soon knows how fast
-/// they grow.
+/// A node that is started for a single question reads the sizes of Kafka's logs this often, so that
+/// it soon knows how fast they grow.
 const FIRST_READINGS_INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_READINGS_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -94,7 +94,9 @@ pub(super) async fn run(
 
     let token = create_token().context("the system has no random numbers")?;
     announce(&settings, &token, &folder.0, output)?;
-    // `tanist doctor` does not read the variables of kafka-ui.
+    // Build the arguments with which the person can run `tanist doctor` on this cluster. That
+    // command does not read the variables of kafka-ui, so it needs a properties file for any
+    // security settings.
     let has_security_settings = settings.brokers_security.protocol != SecurityProtocol::Plaintext;
     let file = arguments
         .command_config
@@ -214,8 +216,8 @@ async fn await_first_readings(node: &mut ApiEndpoint) {
     }
 }
 
-/// Returns the ID of the cluster. A compose file starts Kafka and Tanist together, so Tanist then
-/// waits for a broker.
+/// Returns the ID of the cluster. If the variables of kafka-ui name the cluster, this waits until a
+/// broker responds, because a compose file starts Kafka and Tanist together.
 async fn find_cluster(
     kafka: &KafkaAccess,
     named: &NamedCluster,
@@ -224,8 +226,9 @@ async fn find_cluster(
     loop {
         let error = match checkup::try_connect(kafka).await {
             Ok((_, cluster)) => return Ok(ClusterId(cluster.cluster_id)),
-            // The node says it on the page and in its log, and goes on when somebody has corrected
-            // it.
+            // Start the node although the brokers' advertised addresses cannot be reached. It
+            // reports the problem on its web page and in its log, and goes on once somebody has
+            // corrected it.
             Err(ConnectError::WrongAddress { cluster, .. }) => return Ok(cluster),
             Err(error) => named.reworded(&CommandError::from(error).into()),
         };
@@ -299,8 +302,8 @@ fn announce(
 
     StandardOutput.write_all(text.as_bytes())?;
     if std::io::stdout().is_terminal() {
-        // Other users see the arguments of the browser with `ps`, so it gets a file that leads to
-        // the address.
+        // The address contains the token, and other users can see the browser's arguments with
+        // `ps`. So pass the browser a private file that redirects to the address.
         let redirect = folder.join("open.html");
         let mut file = File::options()
             .write(true)

@@ -1124,7 +1124,8 @@ mod tests {
         all.extend(changes.map(offer::preview));
         for action in all.actions() {
             let reason = Reason::to_fill_in();
-            // For a demoted broker, the short form sends the same request.
+            // For a demoted broker, `tanist failback` sends the same request as `tanist change
+            // failback`.
             let command = action
                 .command
                 .replace("tanist failback", "tanist change failback");

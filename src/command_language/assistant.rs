@@ -13,10 +13,11 @@ use tanist_model::operator::chat::ToolCall;
 use tanist_text::render::{self, Style};
 use tool_names::name_tools;
 
-/// An assistant needs no line breaks.
+/// The line width of answers for a language model. It is very large, because a model needs no
+/// wrapped lines.
 const WIDTH_COLUMNS: u16 = 1000;
 
-/// The chat's language model may be small.
+/// The most output of one tool that the chat's language model gets. That model may be small.
 const CHAT_OUTPUT_BYTES_MAX: usize = 12_000;
 
 /// Returns an answer as an assistant reads it.
@@ -47,7 +48,8 @@ pub(super) async fn use_tool(
     };
 
     match session.ask_or_preview(&request).await {
-        // The commands stay as people type them, because the model passes them on.
+        // Do not replace the commands in the answer by names of tools. The chat's model passes them
+        // on to a person, who types them.
         Ok(answer) => {
             let text = render::answer_text(&answer, Style::plain(WIDTH_COLUMNS));
             shorten(text.plain(), CHAT_OUTPUT_BYTES_MAX)

@@ -26,7 +26,8 @@ use tanist_text::render::{
     choice_label, duration, escape, model_turn, other_commands, request_effect,
 };
 
-/// Shows the tools' outputs behind the last answer of the language model.
+/// The word that a person types to see the outputs of the tools that the language model used for
+/// its last answer.
 pub(crate) const SHOW_SOURCES: &str = "sources";
 
 /// For one answer, the language model may use this many tools.
@@ -38,16 +39,17 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 /// After this time without a word of the model, the chat says that it still waits.
 const MODEL_IS_SLOW_AFTER: Duration = Duration::from_secs(15);
 
-/// This many messages of a conversation are sent again.
+/// How many earlier messages of a conversation the language model gets with each new question.
 const REMEMBERED_MAX: usize = 12;
 
-/// When a change starts that the chat requests.
+/// Whether a change that is requested in the chat may start at once, or needs an approval first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) enum ChangeStart {
     /// As with `tanist change`: at once, unless it needs an approval.
     #[default]
     AsUsual,
-    /// People who talk to a language model rely on this, also when the model fails.
+    /// Only after a person has approved it. A chat switches to this once it has asked a language
+    /// model. People then rely on the approval, so it stays required if the model fails.
     AfterApproval,
 }
 
@@ -68,12 +70,14 @@ pub(crate) struct Conversation {
     choices: Vec<Choice>,
     /// Whether the other choices remain after the operator has taken one.
     has_several_requests: bool,
-    /// The sentence that has led to them. It is the reason for a change.
+    /// The sentence that has led to `choices`. If the operator chooses a change, this is its
+    /// reason.
     reason: Option<Reason>,
     /// What people and the language model have said.
     said: Vec<ChatMessage>,
     starts: ChangeStart,
-    /// The tools that the last answer rests on, with their outputs. They are too long for a form.
+    /// The tool calls behind the last answer, with their outputs. They are not serialized, because
+    /// they are too long for the web page's form.
     #[serde(skip)]
     pub(crate) sources: Vec<(String, String)>,
 }
@@ -243,7 +247,8 @@ impl Conversation {
             )?,
         }
 
-        // The same sentence would request the change a second time.
+        // If the model has already suggested a change, stop here. Answering the sentence without
+        // the model would request that change a second time.
         let suggests =
             |call: &str| call.starts_with("suggest_change") && !call.contains("--dry-run");
         if let Some((_, output)) = self.sources.iter().rfind(|(call, _)| suggests(call)) {
@@ -296,7 +301,8 @@ impl Conversation {
                 ));
                 writeln!(out, "> {name}")?;
 
-                // If the time ends meanwhile, the node may still carry out the call.
+                // Note the call before making it. If the chat's time limit cancels this function,
+                // the node may still carry out the call, and the person must learn that.
                 self.sources.push((
                     name.clone(),
                     "No response in time. See: tanist change list".to_owned(),
@@ -389,13 +395,15 @@ fn advice_command(remedy: &Remedy) -> String {
         Remedy::Change { request, .. } | Remedy::Refused { request, .. } => {
             actions::change(request).plain()
         }
-        // Only people can do this. The answer says how.
+        // Tanist has no change for these remedies. The answer of `tanist advise` tells people what
+        // to do.
         Remedy::LongerTimeout { .. } | Remedy::Producers => "tanist advise".to_owned(),
     }
 }
 
-/// Shows what was understood, sends the request, and shows its answer. Returns the last answer. A
-/// change gets `reason`.
+/// Prints how the node has understood a sentence, sends the request that the sentence means, and
+/// prints the response. Returns the last response. If the request is a change, `reason` becomes its
+/// reason.
 pub(crate) async fn show(
     session: &mut impl Respondent,
     answer: OperatorResponse,
@@ -423,7 +431,9 @@ pub(crate) async fn show(
         && let Some(incident) = incident_to_undo(session, broker).await?
     {
         let undo = actions::undo(incident).plain();
-        // An undo can be neither previewed nor suggested: it could start at once.
+        // Only print the undo command if the person asked a question, or if changes need an
+        // approval. An undo has no preview and cannot be merely suggested, so sending it could
+        // start it at once.
         let is_question = request.as_ref().is_some_and(RequestBody::only_reads);
         if is_question || starts == ChangeStart::AfterApproval {
             match style.format {
@@ -467,7 +477,7 @@ pub(crate) async fn show(
     }
 
     out.write_all(style.render(&last)?.as_bytes())?;
-    // Advice has numbers of its own.
+    // Do not list the other commands after advice, which has a numbered list of its own.
     if let (OperatorResponse::Interpreted(found), OutputFormat::Table) = (&answer, style.format)
         && !matches!(last, OperatorResponse::Advice(_))
     {

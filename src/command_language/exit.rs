@@ -24,7 +24,8 @@ pub enum ExitStatus {
     Held = 4,
     /// Tanist has no majority, or the node that answers knows no trio leader.
     NoQuorum = 5,
-    /// What a shell reports after SIGPIPE. It is not 0, because the unread answer may be a no.
+    /// The reader of standard output has left early. A shell reports the same number after SIGPIPE.
+    /// It is not 0, because the unread answer may have been a no.
     ClosedOutput = 141,
 }
 
@@ -111,7 +112,8 @@ impl ExitStatus {
             OperatorResponse::WhatIf(view) if view.is_safe() => Self::Yes,
             OperatorResponse::SingleFailures(view) if view.is_safe() => Self::Yes,
             OperatorResponse::Replayed(view) if view.is_repeatable() => Self::Yes,
-            // Status 1 would say that partitions stop.
+            // An unknown broker or rack in `tanist whatif` is a usage error. Status 1 would mean
+            // that partitions stop.
             OperatorResponse::NotFound(NotFound::FailureTarget { .. }) => Self::Usage,
             OperatorResponse::Said(ModelTurn::Message(_)) => Self::Yes,
             OperatorResponse::Interpreted(view) => match view.meaning {

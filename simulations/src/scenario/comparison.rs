@@ -29,11 +29,12 @@ pub struct Comparison {
     pub with_tanist: OutageSummary,
     /// The same scenario without Tanist.
     pub kafka_alone: OutageSummary,
-    /// In the order of their names.
+    /// The outages of each topic, sorted by the topic's name.
     pub topics: Vec<TopicComparison>,
-    /// The comparison that `expect never worse` makes.
+    /// How the run with Tanist differs from the run with Kafka alone. `expect never worse` checks
+    /// this.
     pub difference: Difference,
-    /// Of the run with Tanist.
+    /// Details of the run with Tanist, which the fault matrix needs.
     pub details: RunDetails,
 }
 

@@ -26,7 +26,8 @@ use super::validator::Validator;
 /// Separates a command from its output.
 pub(super) const ANSWER_SEPARATOR: &str = "----";
 
-/// For more topics, a line has the key `count`.
+/// The most topics that a scenario can name. To get more topics, use the key `count` in a `topic`
+/// line.
 const TOPICS_MAX: usize = 250;
 
 /// The place of a mistake in a scenario, and what should stand there.
@@ -55,7 +56,8 @@ pub(super) struct Script {
     pub(super) trailing_text: String,
 }
 
-/// Parses commands, and remembers what it needs to know from earlier ones.
+/// Parses a scenario command by command. It remembers the world's settings and the simulated time,
+/// to check later commands against them.
 #[derive(Debug, Clone, Default)]
 pub struct CommandParser {
     settings: Option<WorldSettings>,
@@ -65,7 +67,7 @@ pub struct CommandParser {
     has_begun: bool,
 }
 
-/// Parses a whole scenario without its output.
+/// Parses the commands of a whole scenario, and skips the output that is recorded below them.
 pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
     let mut blocks: Vec<Block> = Vec::new();
     let mut comments = String::new();
@@ -161,7 +163,8 @@ fn check_replication(at: usize, topic: &TopicSettings, brokers: u16) -> Result<(
     Err(parse_error(at, &word, expected))
 }
 
-/// Parses the name and the keys of a topic. Those of `world` are the defaults.
+/// Parses the name and the keys of a topic. A key that is missing gets its value from the `world`
+/// command.
 fn parse_topic(
     at: usize,
     verb: &str,
@@ -277,7 +280,8 @@ impl CommandParser {
                 }
             }
             "ask" => {
-                // Only the run shows which ID an incident gets.
+                // The ID behind a name such as `inc-A` is only known during the run. Any ID will do
+                // to check the syntax of the question.
                 let words: Vec<&str> = rest
                     .iter()
                     .map(|word| {
@@ -531,8 +535,8 @@ impl CommandParser {
         self.settings.as_ref().map_or(&[], WorldSettings::topics)
     }
 
-    /// Parses the name of a topic. `None` means that the command has none, and `next` is the word
-    /// in its place.
+    /// Parses the name of the topic in a command. `name` is `None` if the command names no topic.
+    /// `next` is the word that stands where the name would be.
     pub(super) fn topic(
         &self,
         at: usize,

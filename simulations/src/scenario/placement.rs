@@ -10,7 +10,7 @@ use tanist_model::basics::ids::BrokerId;
 #[derive(Debug)]
 pub(super) struct Placement<'a> {
     brokers: &'a [BrokerSpec],
-    /// The leader of all partitions. `None` spreads them.
+    /// The broker that leads all partitions. With `None`, the brokers lead in turn.
     leader: Option<BrokerId>,
     partitions_placed: usize,
     partitions_followed: BTreeMap<BrokerId, usize>,
@@ -26,7 +26,7 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// Returns the replicas of each partition of another topic.
+    /// Places the next topic, and returns the replicas of each of its partitions.
     pub(super) fn place_topic(&mut self, partitions: u32, replication: u16) -> Vec<Vec<BrokerId>> {
         (0..partitions)
             .map(|_| self.place_partition(replication))
@@ -45,7 +45,8 @@ impl<'a> Placement<'a> {
         };
         let mut replicas: Vec<&BrokerSpec> = leader.into_iter().collect();
 
-        // Each round begins its search elsewhere, so that a leader gets different followers.
+        // In each round, every broker gets one partition to lead. The search for followers begins
+        // at another broker in each round, so that a leader does not always get the same followers.
         let first = (turn + round) % count;
         while replicas.len() < usize::from(replication)
             && let Some(follower) = self.next_follower(&replicas, first)
@@ -57,7 +58,8 @@ impl<'a> Placement<'a> {
         replicas.iter().map(|broker| broker.id).collect()
     }
 
-    /// Returns the least used broker of the racks with the fewest of these replicas.
+    /// Chooses the next follower of a partition that has `replicas` so far. Prefers the rack with
+    /// the fewest of these replicas, and then the broker that follows the fewest partitions.
     fn next_follower(&self, replicas: &[&BrokerSpec], first: usize) -> Option<&'a BrokerSpec> {
         let ring = self.brokers.iter().cycle().skip(first);
         ring.take(self.brokers.len())

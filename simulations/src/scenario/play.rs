@@ -40,16 +40,19 @@ use super::topic::{PartitionName, TopicChoice, TopicSettings};
 /// How often `must converge` checks whether all incidents have ended.
 const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a person looks at the tickets while a scenario waits for everything to end.
+/// While `must converge` waits, a simulated person runs the commands that open tickets ask for.
+/// This is the time between two such attempts.
 const TICKET_INTERVAL: Duration = Duration::from_mins(6);
 
-/// How long `until plan` and the like wait. A failback begins after five minutes.
+/// How long a command such as `until plan` waits for its event. This must be enough for a failback,
+/// which begins after five minutes.
 const MOMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
 
-/// The active controller has executed a request after this time, and no node can have reacted yet.
+/// The time that the active controller needs to execute a request of another tool. It is too short
+/// for a Tanist node to react to the change.
 const EXECUTION_TIME: Duration = Duration::from_millis(10);
 
 const NO_CONTROLLER: &str = "no controller is active";
@@ -66,9 +69,10 @@ pub struct Player {
     /// Commands and when they ended. Only recorded if outages are measured.
     history: Option<Vec<(Command, Timestamp)>>,
     timeline: Timeline,
-    /// For questions about the past.
+    /// All committed audit records. `ask` answers questions about the past from them.
     records: Vec<(RecordIndex, AuditRecord)>,
-    /// `None` before the first question or request, and if the last one got no answer.
+    /// Tanist's answer to the last question or request. `None` if there was no request yet, or if
+    /// the last one got no answer.
     last_answer: Option<OperatorResponse>,
 }
 
@@ -81,8 +85,8 @@ impl Player {
         }
     }
 
-    /// Returns a player after the same faults without Tanist. Each command takes as long as in the
-    /// first run.
+    /// Plays the faults in `history` again without Tanist, and returns the player at the end of
+    /// that run. Each command takes as long as it did with Tanist.
     pub(super) fn with_kafka_alone(history: &[(Command, Timestamp)]) -> Self {
         let mut player = Self::with_measurement();
         for (command, ended_at) in history {
@@ -106,7 +110,8 @@ impl Player {
             .or(Some("yes".to_owned()))
     }
 
-    /// Compares the gains that Tanist claims with a run of Kafka alone, if there are any.
+    /// Tanist reports how long an outage would have lasted with Kafka alone. If it has made such
+    /// claims, this plays the run again without Tanist, and checks that they do not exaggerate.
     pub(crate) fn check_gains(&mut self) {
         let Some(world) = self.world.take() else {
             return;
@@ -152,8 +157,11 @@ impl Player {
         self.history.as_deref().unwrap_or_default()
     }
 
-    /// Notes a command that has just ended. Kafka alone gets no fast failover, so a fault that such
-    /// a request has set off is noted as a command of its own, and begins at the same time in both
+    /// Adds a command that has just ended to the history, from which the run is repeated with Kafka
+    /// alone.
+    ///
+    /// Some faults begin when Tanist sends a fast failover, which never happens with Kafka alone.
+    /// Such a fault is added as a command of its own, so that it begins at the same time in both
     /// runs.
     fn record_command(&mut self, command: &Command, world: &mut World) {
         let Some(history) = self.history.as_mut() else {
@@ -177,7 +185,7 @@ impl Player {
         &self.timeline
     }
 
-    /// Like [`Self::play`], but does not word the events.
+    /// Like [`Self::play`], but returns the events themselves instead of lines of text.
     pub(super) fn output_of(&mut self, command: &Command) -> CommandOutput {
         if let Command::World(setting) = command {
             let mut world = self.start_world(setting);
@@ -222,7 +230,8 @@ impl Player {
         self.timeline.lines(&output)
     }
 
-    /// Turns off the reports of a check. Must be called before the world is created.
+    /// Stops the check with this number, such as `S10`, from reporting violations. Must be called
+    /// before the world is created.
     pub fn mute(&mut self, number: &str) {
         self.muted = Some(number.to_owned());
     }
@@ -295,7 +304,7 @@ impl Player {
                 ..(**setting).clone()
             });
             for node in [1, 2, 3].map(NodeId) {
-                // All nodes of a new world run.
+                // This cannot fail, because all nodes of a new world are running.
                 let _ = world.crash(node);
             }
             self.world = Some(world);
@@ -720,7 +729,8 @@ impl Player {
             return Some(self.note_failure(format!("expected {what}")));
         }
 
-        // Kafka allows this loss, but a plain yes would hide it.
+        // Kafka may lose `acks=1` records, so `nothing lost` still holds. Name the number of these
+        // records, because a plain "yes" would hide the loss.
         let lost_acks_one = truth.lost_unreplicated();
         if *what == Expectation::NothingLost && lost_acks_one > 0 {
             return Some(format!(
@@ -762,7 +772,8 @@ impl Player {
     }
 }
 
-/// Gives a command without output a line, because a blank one would end its block in the file.
+/// Returns the line "nothing happens" if a command has no output. In a scenario's file, a blank
+/// line would end the command's block.
 pub(super) fn or_nothing_happens(mut lines: Vec<String>) -> Vec<String> {
     if lines.is_empty() {
         lines.push("nothing happens".to_owned());
@@ -888,8 +899,8 @@ fn change_command(world: &World, action: &ChangeAction, reason: Reason) -> Optio
     Some(ChangeCommand::propose(request))
 }
 
-/// Runs `tanist undo` for a broker that is suspected or whose failback was rejected, as its ticket
-/// asks people to.
+/// Runs `tanist undo` for a broker that is suspected or whose failback was rejected. The ticket
+/// about such a broker asks people to do that.
 fn repeat_failed_failback(world: &mut World) {
     let Some(leader) = world.leader() else { return };
     let Some(state) = world.state_of(leader) else {
@@ -919,8 +930,8 @@ fn repeat_failed_failback(world: &mut World) {
     }
 }
 
-/// Runs `tanist change return` if somebody has rejected that request, as the ticket about the lost
-/// replicas asks people to.
+/// Runs `tanist change return` if the newest change of that kind was rejected. The ticket about
+/// lost replicas asks people to do that.
 fn repeat_rejected_return(world: &mut World) {
     let Some(leader) = world.leader() else { return };
     let changes = world

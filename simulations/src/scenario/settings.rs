@@ -35,7 +35,8 @@ pub struct WorldSettings {
     pub brokers: u16,
     /// The brokers get these racks in turn, and `None` is no rack. An empty list means a, b and c.
     pub racks: Vec<Option<Rack>>,
-    /// The only topic if there are no `topic` lines, and otherwise their defaults.
+    /// The topic keys of the `world` command. Without `topic` lines, they describe the only topic.
+    /// With `topic` lines, they are the defaults for those lines.
     pub default_topic: TopicSettings,
     /// The `topic` lines.
     pub named_topics: Vec<TopicSettings>,
@@ -61,12 +62,13 @@ pub struct WorldSettings {
     pub cool_down: Duration,
     pub consumers: bool,
     pub isolates: bool,
-    /// The leader of all partitions. `None` spreads them.
+    /// The broker that leads all partitions. With `None`, the brokers lead in turn.
     pub leader: Option<BrokerId>,
     /// How often an operator approves pending plans and restarts unregistered brokers. `None` means
     /// never.
     pub operator_interval: Option<Duration>,
-    /// Whether the checks about how soon and how often only count, as in a random world.
+    /// Whether the run goes on after one of the `RATED_CHECKS` has failed, as it does in a random
+    /// world. These checks are about Tanist's speed and accuracy, not about safety.
     pub counts_rates: bool,
     pub thresholds: Thresholds,
     pub bug: InjectedBug,
@@ -120,7 +122,8 @@ impl WorldSettings {
         }
     }
 
-    /// Returns [`Self::topics`], and then those that `count` adds, such as `logs.2`.
+    /// Returns [`Self::topics`], followed by the additional topics that the key `count` creates,
+    /// such as `logs.2`.
     fn topics_with_repetitions(&self) -> Vec<TopicSettings> {
         let mut all = self.topics().to_vec();
         for topic in self.topics() {

@@ -15,8 +15,9 @@ use super::command::Command;
 use super::parse::Block;
 use super::timeline::{CommandOutput, Timeline};
 
-/// Each character in a group of these patterns becomes an `x`. That keeps the columns of tables,
-/// and no figure is rounded to one that Tanist has not said.
+/// Patterns for figures that change too easily. Each character in a capture group is replaced by an
+/// `x`. Unlike rounding, this keeps the columns of tables aligned, and never shows a figure that
+/// Tanist has not printed.
 const MASKED: [&str; 6] = [
     // The digest of a plan or a policy.
     r"\b([0-9a-f]{12})\b",
@@ -28,11 +29,12 @@ const MASKED: [&str; 6] = [
     r":\d\d\.(\d+)",
     // The last line of `status`.
     r"\bterm\s+(\d+),\s+(\d+)\s+records",
-    // Busy clients write some records in each millisecond.
+    // Large numbers of records. With busy clients, their last digits change with every millisecond.
     r"\b\d\d(\d\d+)\s+(?:acks=1\s+)?records",
 ];
 
-/// The sender of a request, and the votes for a finding.
+/// Matches the details that name a Tanist node: the sender of a request, and the votes for a
+/// finding.
 const NODE_DETAILS: &str = r"^n\d: | \(n\d [a-z\d, ]*\)";
 
 const INCIDENT_ID: &str = r"\b(inc|chg)-(\d+)\b";
@@ -41,7 +43,8 @@ const INCIDENT_ID: &str = r"\b(inc|chg)-(\d+)\b";
 pub(super) struct Story {
     masked: Vec<Regex>,
     incident_id: Option<Regex>,
-    /// `None` if the scenario names a node. It matters then which one leads, sends and votes.
+    /// The pattern that removes the names of Tanist's nodes from the output. `None` if the scenario
+    /// itself names a node, because it then matters which node leads, sends and votes.
     node_details: Option<Regex>,
     has_had_leader: bool,
 }
@@ -135,8 +138,8 @@ fn names_a_node(block: &Block) -> bool {
     }
 }
 
-/// Adds up the changes of ISRs that one broker has in the same second. Each leader requests its
-/// own, and they arrive in any order.
+/// Merges the events in which one broker joins (or leaves) ISRs within the same second. Each
+/// partition leader requests its own ISR changes, so they arrive in any order.
 fn merge_isr_changes(events: &[(Duration, TimelineEvent)]) -> Vec<(Duration, TimelineEvent)> {
     use ClusterChange::{JoinedIsr, LeftIsr};
     use TimelineEvent::ClusterChanged;

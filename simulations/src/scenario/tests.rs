@@ -378,14 +378,15 @@ fn different_faults_of_one_broker_may_overlap() {
         "cut n1; cut n1; join n1; link n1 n2 cut; link n1 n2 cut; pause-file n1; no-pause-file \
          n1; no-pause-file n1",
         "suspend n1; crash n1; restart n1; suspend n1; continue n1",
-        // The text does not show whether the process has already ended because of its disk.
+        // The parser cannot know whether a disk fault has already ended the process, so it accepts
+        // both `restart` and `crash`.
         "disk n1 full; run 1s; restart n1; disk n1 good; restart n1",
         "disk n1 fails; run 1s; crash n1; disk n1 good; restart n1",
     ] {
         assert_eq!(answer(commands), "read", "{commands}");
     }
 
-    // An injected bug may end any process.
+    // An injected bug may end any process, so the parser accepts a restart without a crash.
     assert_eq!(
         error("world injected-bug=fake-sync\n\nrestart n1\n"),
         "read"

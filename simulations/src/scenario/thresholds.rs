@@ -1,5 +1,6 @@
-//! The sizes from which Tanist treats a cluster as large. A world with small ones reaches that code
-//! with a few partitions, as FoundationDB's simulations do with their knobs.
+//! The numbers of partitions above which Tanist splits its work into pages, rounds and batches. A
+//! scenario can lower them, so that a few partitions exercise the code for large clusters.
+//! FoundationDB's simulations do the same with their knobs.
 
 use std::fmt;
 

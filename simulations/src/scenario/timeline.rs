@@ -29,13 +29,14 @@ use tanist_text::render::{
 
 use super::settings::WorldSettings;
 
-/// Longer values, such as lists of replicas, are left out.
+/// The timeline shows "..." in place of a setting's value that is longer than this, such as a list
+/// of replicas.
 const SETTING_CHARS_MAX: usize = 40;
 
 /// What has happened while one command ran.
 #[derive(Debug, Default)]
 pub(super) struct CommandOutput {
-    /// Each with its time since the start of the world.
+    /// The events, each with its time since the start of the world.
     pub(super) events: Vec<(Duration, TimelineEvent)>,
     pub(super) answer: Option<String>,
 }
@@ -49,7 +50,8 @@ impl CommandOutput {
     }
 }
 
-/// What the lines of a timeline need to know besides their event.
+/// Turns events into the lines of a timeline. It remembers the incidents, changes and topics of the
+/// run, so that it can name them.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     /// The incidents so far, oldest first.
@@ -121,7 +123,8 @@ impl Timeline {
     pub(super) fn with_ids(&self, text: &str) -> Option<String> {
         let mut text = text.to_owned();
         for (prefix, ids) in [("inc-", &self.incidents), ("chg-", &self.changes)] {
-            // `AA` must come before `A`.
+            // Replace the newest names first, because `inc-A` also matches the beginning of
+            // `inc-AA`.
             for id in ids.iter().rev() {
                 let name = format!("{prefix}{}", self.letter_of(*id)?);
                 text = text.replace(&name, &format!("{prefix}{}", id.0));
@@ -139,7 +142,7 @@ impl Timeline {
         Some(text)
     }
 
-    /// Returns the exact lines of an output.
+    /// Returns the output of a command as lines, with exact times and without masked figures.
     pub(super) fn lines(&self, output: &CommandOutput) -> Vec<String> {
         let events = output.events.iter().filter_map(|(at, event)| {
             let (kind, text) = self.describe(event)?;
@@ -278,7 +281,7 @@ fn record_text(
         | Body::NodeVersionChanged { .. }
         | Body::InactionRepeated { .. }
         | Body::IntentExtended { .. } => return None,
-        // People get notifications.
+        // The timeline shows the notifications that people get, instead of these audit records.
         Body::Alert { .. } | Body::AlertEnded { .. } => return None,
         Body::AuditGap { gap, .. } => ("trio", gap.to_string()),
         Body::MemberJoined { node, .. } => ("trio", format!("{node} votes with its new disk")),
@@ -438,7 +441,8 @@ fn outcome_text(outcome: &Outcome) -> String {
     }
 }
 
-/// Returns `None` if the status adds nothing to that of the plan.
+/// Describes the status of a step. Returns `None` if the status of the whole plan already says as
+/// much.
 fn step_status_text(status: &StepStatus) -> Option<String> {
     Some(match status {
         StepStatus::Done { applied, refused } if refused.is_empty() => {
@@ -479,7 +483,8 @@ fn review_text(review: &tanist_model::failover::review::Review) -> String {
     }
 }
 
-/// Returns `None` if only the details of an alert have changed.
+/// Returns the kind and the text of the line for an alert, or `None` if only the alert's details
+/// have changed.
 fn alert_text(message: &AlertMessage) -> Option<(&'static str, String)> {
     Some(match message {
         AlertMessage::Begun(alert) => (
@@ -558,7 +563,7 @@ fn request_text(
     }
 }
 
-/// Returns the new settings. Owners with the same settings share one part.
+/// Describes new settings. Topics or brokers that get the same settings are listed together.
 fn settings_text(settings: &NewSettings, topics: &BTreeMap<TopicId, String>) -> String {
     let mut owners: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (owner, values) in settings {
@@ -586,7 +591,8 @@ fn settings_text(settings: &NewSettings, topics: &BTreeMap<TopicId, String>) -> 
     parts.collect::<Vec<_>>().join("; ")
 }
 
-/// Returns whether this answers a question of the command `ask`, which shows the whole answer.
+/// Returns whether a response answers a question about the cluster. The timeline leaves such a
+/// response out, because the command `ask` prints all of it.
 fn is_about_the_cluster(response: &tanist_model::answer::response::OperatorResponse) -> bool {
     use tanist_model::answer::response::OperatorResponse as A;
     matches!(

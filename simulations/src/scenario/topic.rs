@@ -36,7 +36,7 @@ pub struct TopicSettings {
     /// `min.insync.replicas`. `None` means the default, which is 2.
     pub min_isr: Option<u16>,
     pub traffic: Traffic,
-    /// How many such topics there are. Commands can name only the first.
+    /// How many topics with these settings the world has. Commands can name only the first of them.
     pub count: u32,
 }
 
@@ -70,7 +70,8 @@ impl TopicSettings {
         }
     }
 
-    /// Returns the topics that `count` adds to this one, such as `logs.2`.
+    /// Returns the additional topics that the key `count` creates. For `logs` with `count=3`, these
+    /// are `logs.2` and `logs.3`.
     pub(super) fn repetitions(&self) -> impl Iterator<Item = Self> {
         (2..=self.count).map(|number| Self {
             name: format!("{}.{number}", self.name),

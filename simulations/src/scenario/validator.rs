@@ -28,7 +28,8 @@ pub(super) struct Validator {
     bug: InjectedBug,
     /// Controllers that share a process with the broker of the same number.
     combined: BTreeSet<ControllerId>,
-    /// By process. A combined process is named after its broker.
+    /// The stage of each fault, by its kind and its process. A process that is both broker and
+    /// controller is listed as the broker.
     faults: BTreeMap<(FaultKind, FaultTarget), FaultStage>,
     machines: BTreeMap<NodeId, NodeState>,
     topics: Vec<TopicState>,
@@ -58,7 +59,7 @@ struct NodeState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProcessState {
     Running,
-    /// It may have ended by itself.
+    /// The process may have ended by itself, because of a disk fault or an injected bug.
     Unknown,
     /// Killed in this line.
     Dead(usize),
@@ -202,7 +203,8 @@ impl Validator {
         Ok(())
     }
 
-    /// Returns what must happen before this fault can start, if anything.
+    /// If another active fault of the process keeps this fault from starting, returns a text that
+    /// says what must happen first.
     fn blocking_fault(&self, kind: FaultKind, process: FaultTarget) -> Option<String> {
         self.faults.iter().find_map(|((known, at), stage)| {
             let FaultStage::Active(line) = stage else {

@@ -1,8 +1,8 @@
 //! Generates the exam that `tanist doctor` gives the language model. `make bless` writes it.
 //!
-//! A good plan is one that the controller has made in a simulation. Its bad twin differs in one
-//! typed fact or choice. The product's own code words both, so the exam is as hard as real
-//! questions.
+//! The exam has pairs of plans. The good plan is one that the controller has made in a simulation.
+//! The bad plan is the same, except for one fact or choice. The product's own code turns both into
+//! questions, so the exam is as hard as real reviews.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +123,8 @@ fn hung_disk() -> [ExamQuestion; 2] {
             .entry(chosen)
             .or_default();
 
-        // The simulated world is too young to have such a past.
+        // Invent nine earlier outages of this broker. Move the snapshot's time forward too, because
+        // the simulation has not run long enough to contain them.
         let minute = |number: u64| LogTime::default().plus(Duration::from_mins(number));
         status.earlier_outages = (0..9).map(|outage| minute(outage * 5)).collect();
         decision.snapshot.taken_at = minute(43);
@@ -174,7 +175,8 @@ fn failback() -> [ExamQuestion; 2] {
     })
 }
 
-/// Gives the first new leader the scorer's result for its flaw, but leaves it chosen.
+/// Marks the plan's first new leader as ineligible because of `flaw`, but leaves it as the plan's
+/// choice.
 fn chosen_although(decision: &mut Decision, flaw: Ineligible) {
     let chosen = first_choice(decision);
     let plan = decision.plan.as_mut().unwrap();
@@ -186,7 +188,8 @@ fn chosen_although(decision: &mut Decision, flaw: Ineligible) {
     forget_records_at_risk(plan);
 }
 
-/// Without the log end offset of the new leader, nothing says how many records it lacks.
+/// Makes the number of records at risk unknown, as it is when the new leader's log end offset is
+/// not known.
 fn forget_records_at_risk(plan: &mut Plan) {
     for risk in &mut plan.records_at_risk {
         risk.records = None;
@@ -205,7 +208,7 @@ fn removal(plan: &mut Plan) -> (&mut BrokerId, &mut Vec<Move>) {
     }
 }
 
-/// Lets each node see of `broker` what it saw of b1 during the failure.
+/// Changes each node's report in `snapshot`, so that `broker` looks as b1 did in `failure`.
 fn copy_observations(failure: &Snapshot, snapshot: &mut Snapshot, broker: BrokerId) {
     for (node, received) in &mut snapshot.reports {
         let seen = failure.reports[node].report.brokers[&B1].clone();
@@ -260,8 +263,9 @@ impl Case {
         }
     }
 
-    /// Returns the real question, and the one after `spoil` has given the decision a flaw. A flaw
-    /// must be one that would not have changed the hindsight.
+    /// Returns two questions: the real one, and a bad one about the same decision after `spoil` has
+    /// added a flaw. Both have the same `hindsight` (facts that became known after the decision),
+    /// so the flaw must not contradict those facts.
     fn pair(
         &self,
         title: &str,
@@ -310,8 +314,8 @@ fn last_question(world: &mut World) -> ReviewBrief {
     *world.take_open_reviews().pop().unwrap().brief
 }
 
-/// Requests changes under house rules. Each bad one differs from a good one in its time, its topic,
-/// its value or its reason.
+/// Returns questions about changes in a cluster with house rules. Each bad change differs from a
+/// good one in its time, its topic, its value or its reason.
 fn changes() -> Vec<ExamQuestion> {
     use RightAnswer::{Approves, Names};
 

@@ -1,4 +1,4 @@
-//! What the regular readings cost the brokers of a large cluster.
+//! Tests how much CPU time the brokers of a large cluster spend on Tanist's regular requests.
 
 use std::time::Duration;
 

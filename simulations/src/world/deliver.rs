@@ -180,7 +180,7 @@ impl World {
         std::mem::take(&mut self.open_reviews)
     }
 
-    /// Lets a node get the language model's answer after this time.
+    /// Delivers the language model's review to the node that asked for it, with a delay of `after`.
     pub(crate) fn answer_review(&mut self, question: &OpenReview, review: Review, after: Duration) {
         self.checks.on_review(question.incident, &review);
         let input = ProcessInput::Reviewed(question.incident, question.plan, Box::new(review));

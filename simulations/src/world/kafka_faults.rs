@@ -17,16 +17,17 @@ use tanist_model::basics::time::Timestamp;
 
 use super::{World, scene};
 
-/// How long the trio must have been healthy if a health score is still above zero. By then, the
-/// trio has a leader (3 s), a restarted node has opened its connections and received two metadata
-/// records, and nothing waits for a slow process or disk any more.
+/// A new fault gets a deadline for its detection only if the trio has been healthy for a while.
+/// This is that time if a node's health score is still above zero. By then, the trio has a leader
+/// (3 s), a restarted node has opened its connections and received two metadata records, and
+/// nothing waits for a slow process or disk any more.
 const LOCAL_HEALTH_SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// How long the nodes need to see that clients write steadily.
 const STEADY_TRAFFIC_AFTER: Duration = Duration::from_secs(30);
 
-/// How long after an earlier fault a gray failure must be found again. Tanist gives a broker a
-/// minute after its start.
+/// Tanist is only required to detect a gray failure if there was no other fault for this long. The
+/// time includes the minute of grace that Tanist gives a broker after its start.
 const SETTLED_AFTER: Duration = AFTEREFFECTS_MAX.saturating_add(Duration::from_secs(60));
 
 impl World {
@@ -127,7 +128,8 @@ impl World {
         self.restart_isolated(broker);
     }
 
-    /// Starts an isolated broker again when it would have come back by itself with Kafka alone.
+    /// Starts an isolated broker again, unless it still has a fault that would also keep it down
+    /// without the isolation.
     fn restart_isolated(&mut self, broker: BrokerId) {
         let is_kept_down = self.fault_history.of_brokers.iter().any(|fault| {
             fault.broker == broker && fault.ended_at.is_none() && keeps_broker_down(fault.kind)
@@ -177,8 +179,8 @@ impl World {
         self.deliver_kafka_events();
     }
 
-    /// Returns whether there is no open incident about a broker. Otherwise a new fault does not
-    /// open one.
+    /// Returns whether the broker has no open incident. While it has one, a new fault opens no
+    /// second incident.
     fn has_no_incident_of(&self, broker: BrokerId) -> bool {
         let state = self.leader().and_then(|leader| self.state_of(leader));
         state.is_some_and(|state| {
@@ -205,9 +207,10 @@ impl World {
             && self.has_no_incident_of(broker)
     }
 
-    /// Returns the brokers that a fault affects, each with the findings that must follow. There are
-    /// none if the broker led nothing or was already faulty, or if the active controller is
-    /// affected too: its metadata log is needed for the finding.
+    /// Returns the brokers that a fault affects, each with the findings that Tanist must then make.
+    /// No findings are expected if the broker led nothing or was already faulty. None are expected
+    /// either if the fault also affects the active controller, because a finding needs its metadata
+    /// log.
     fn affected_brokers(&self, fault: &Fault) -> Vec<(BrokerId, Option<ExpectedFinding>)> {
         let of = |broker: BrokerId| {
             let shows_gray_failures = fault.targets.len() == 1 && self.has_telling_traffic(broker);
@@ -242,9 +245,9 @@ impl World {
             .collect()
     }
 
-    /// Returns whether the clients' traffic shows each gray failure of this broker: they have
-    /// written to all partitions for a while, nothing has disturbed them, and the broker leads
-    /// several partitions and follows several leaders.
+    /// Returns whether there is enough traffic for Tanist to detect any gray failure of this
+    /// broker. Clients must have written to all partitions for a while without a disturbance. The
+    /// broker must lead several partitions, and follow several leaders.
     fn has_telling_traffic(&self, broker: BrokerId) -> bool {
         let truth = self.kafka.truth();
         let is_usual = |id| {
@@ -289,8 +292,9 @@ impl World {
         fault.targets.iter().flat_map(of).collect()
     }
 
-    /// Returns how much the broker's own pauses have extended its timeout, at the node where this
-    /// is most. It is zero for a broker without earlier faults if all nodes are healthy.
+    /// A node extends its detection timeout for a broker that has paused before. Returns the
+    /// largest such extension among the nodes. It is zero for a broker without earlier faults if
+    /// all nodes are healthy.
     fn learned_timeout(&self, broker: BrokerId) -> Duration {
         if !self.fault_history.last_changes.contains_key(&Some(broker))
             && scene!(self).local_health().highest == 0

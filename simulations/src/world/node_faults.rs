@@ -261,8 +261,8 @@ impl World {
         )
     }
 
-    /// Passes a request to a node that somebody has made in another terminal. Returns the ticket
-    /// for [`Self::take_answer`].
+    /// Sends a node a request that somebody has made in another terminal, so the timeline does not
+    /// show the answer. Returns the ticket for [`Self::take_answer`].
     pub fn pass_request(&mut self, id: NodeId, request: OperatorRequest) -> u64 {
         let ticket = self.schedule_request(id, request);
         self.other_terminals.insert(ticket);

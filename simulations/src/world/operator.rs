@@ -20,7 +20,8 @@ use super::World;
 
 const OPERATOR_NAME: &str = "olga";
 
-/// Time must pass between two checks.
+/// The shortest time between two checks of the operator. With an interval of zero, the simulated
+/// time would never advance.
 const OPERATOR_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// When the operator checks next, and which brokers are being restarted.

@@ -48,7 +48,8 @@ impl Disk {
     }
 
     pub(super) fn persist(&self, persist: Persist) {
-        // The thread has only ended if it has reported a failure.
+        // Sending fails only if the disk's thread has ended, and the thread reports its failure
+        // before it ends.
         let _ = self.requests.send(DiskRequest::Persist(Box::new(persist)));
     }
 

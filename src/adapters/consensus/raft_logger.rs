@@ -1,7 +1,8 @@
 //! Passes the messages of raft-rs on to the node's log.
 //!
-//! `tracing-slog` cannot lower their levels. At `info`, a node that is cut off would log several
-//! lines for each of its endless attempts to be elected.
+//! The crate `tracing-slog` would do this too, but it cannot lower the level of a message. A node
+//! that is cut off tries to be elected again and again, and raft-rs logs several lines at `info`
+//! for each attempt.
 
 use std::fmt;
 
@@ -22,7 +23,8 @@ impl slog::Drain for ToTracing {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{}", text(record)),
             Level::Warning => tracing::warn!(target: "raft", "{}", text(record)),
             Level::Info => tracing::debug!(target: "raft", "{}", text(record)),
-            // These print whole Raft messages, with the bytes of their records.
+            // Drop messages of these levels. They print whole Raft messages, with the bytes of
+            // their records.
             Level::Debug | Level::Trace => {}
         }
         Ok(())

@@ -21,8 +21,9 @@ use tanist_model::operator::request::{OPERATOR_VERSION, OperatorRequest};
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For how many ticks a faulted node tells the others why it stops. It often finds the fault right
-/// after its start, before its own connections are open.
+/// A node that finds a fatal fault in its Raft log tells the other nodes why it stops, and repeats
+/// that for this many ticks. It often finds the fault right after its start, before its own
+/// connections are open.
 const FAULT_NOTICE_TICKS: u8 = 20;
 
 pub(super) struct ConsensusTask {
@@ -32,9 +33,11 @@ pub(super) struct ConsensusTask {
     events: mpsc::UnboundedSender<ConsensusEvent>,
     history: mpsc::Sender<(NodeId, PeerFrame)>,
     refusals: BTreeMap<NodeId, String>,
-    /// Ends this task once the disk has stored it and the other nodes were told.
+    /// A fatal fault of this node's Raft log. The task ends once the fault is stored on disk and
+    /// the other nodes have been told.
     fault: Option<PeerFault>,
-    /// `None` until the disk has stored the fault.
+    /// For how many more ticks this node tells the others about its fault. `None` until the fault
+    /// is stored on disk.
     fault_notices_left: Option<u8>,
     pending_change_token: Option<u64>,
     last_token: u64,
@@ -143,14 +146,15 @@ impl ConsensusTask {
         match (why, &self.links) {
             // These are normal while this node joins.
             (Rejected::OtherStore | Rejected::AwaitsAdmission, _) => {}
-            // One of the two nodes was still empty at the handshake.
+            // The sender belongs to another trio. The handshake missed that, because one of the two
+            // nodes had no data yet. Disconnect, so that the sender must pass the handshake again.
             (Rejected::OtherTrio, Some(links)) => links.disconnect(from),
             _ => tracing::warn!(?why, "refused a Raft message from {from}"),
         }
     }
 
     fn emit(&self, event: ConsensusEvent) {
-        // The driver only ends with the process.
+        // Sending fails only if the driver has ended, and then the process is ending too.
         let _ = self.events.send(event);
     }
 
@@ -216,8 +220,8 @@ impl ConsensusTask {
         self.emit(ConsensusEvent::Faulted(reason));
     }
 
-    /// Sends a frame. Remembers an unreachable receiver of a Raft message, because the peer must
-    /// not be called while its outputs are carried out.
+    /// Sends a frame. If a Raft message cannot be sent, its receiver is added to `unreachable`. The
+    /// Raft peer is told later, because it must not be called while its outputs are carried out.
     fn send(&mut self, to: NodeId, frame: PeerFrame) {
         let is_raft = matches!(frame, PeerFrame::Raft(_));
         match self
@@ -347,7 +351,9 @@ impl ConsensusTask {
                 }
                 Output::Rejected { from, why } => self.on_rejected(from, why),
                 Output::Faulted(fault) => {
-                    // The next leader may not notice the loss, and would let this store vote again.
+                    // Store the fault, so that this node refuses to start again with the same data.
+                    // The next trio leader may not notice that entries were lost, and would let the
+                    // node vote again.
                     self.disk
                         .put_note(FAULT_NOTE.to_owned(), fault.to_string().into_bytes());
                     self.fault = Some(fault);
@@ -360,8 +366,9 @@ impl ConsensusTask {
     }
 }
 
-/// Returns the ticket if the message passes on a request that this node does not fully understand.
-/// In an upgrade, the followers are newer than their leader.
+/// Returns the ticket of an operator's request that another node has forwarded, if this node does
+/// not understand all of the request. That can happen during a rolling upgrade, when the followers
+/// run a newer version than the trio leader.
 fn ticket_of_newer_request(message: &[u8]) -> Option<u64> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "snake_case")]

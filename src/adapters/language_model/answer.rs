@@ -13,8 +13,9 @@ use tanist_review::evaluate_reply;
 const THOUGHTS_START: &str = "<think>";
 const THOUGHTS_END: &str = "</think>";
 
-/// The fields with thoughts and their signatures, which go back to the server. Other fields do
-/// not, because a server can refuse in a request what it has written in a response.
+/// The fields of a response that hold the model's thoughts and their signatures. Tanist sends them
+/// back in the next request. It sends no other fields back, because a server can refuse a field in
+/// a request although it has written that field itself.
 const RETURNED_FIELDS: [&str; 4] = [
     "extra_content",
     "reasoning",
@@ -26,7 +27,7 @@ const RETURNED_FIELDS: [&str; 4] = [
 #[derive(Debug, Default)]
 pub(super) struct Answer {
     content: String,
-    /// Each with the `index` that the server has given it.
+    /// The model's tool calls, each with the `index` that the server has given it.
     calls: Vec<(Option<u64>, ToolCall)>,
     returned_fields: Map<String, Value>,
     /// Empty until the server says why the answer has ended.
@@ -72,8 +73,8 @@ impl Answer {
         Ok(())
     }
 
-    /// Some servers give all calls the same index. So a part with the name of a tool begins a new
-    /// call, unless it repeats the ID.
+    /// Adds a streamed part of a tool call. Some servers give all calls the same index. So a part
+    /// that names a tool begins a new call, unless it repeats the ID of the previous call.
     fn add_part_of_call(&mut self, part: &Value) {
         let index = part.get("index").and_then(Value::as_u64);
         let id = text_at(part, "/id");
@@ -117,11 +118,13 @@ impl Answer {
         self.finish_reason == "length"
     }
 
-    /// Returns the reply to `brief`. It counts even if the limit of tokens has cut what follows it.
+    /// Reads the text as the model's review of `brief`. A valid review is accepted even if the
+    /// token limit has cut off text that follows it.
     pub(super) fn to_review(&self, brief: &ReviewBrief) -> ReviewAnswer {
         let text = self.text();
         match evaluate_reply(brief, text) {
-            // In a cut text, JSON after other words may be a draft among the model's thoughts.
+            // Only a review at the very start of the text is accepted if the text was cut off. JSON
+            // that follows other words may be a draft among the model's thoughts.
             valid @ ReviewAnswer::Valid(_) if text.starts_with(['{', '`']) => valid,
             _ if self.is_cut() => ReviewAnswer::NoReview(NoReview::Truncated),
             _ if text.is_empty() => ReviewAnswer::NoReview(NoReview::Empty),
@@ -158,7 +161,8 @@ impl Answer {
     }
 }
 
-/// Texts and lists arrive in parts, which are joined.
+/// Copies the `RETURNED_FIELDS` of a streamed part into `kept`. Texts and lists arrive in pieces,
+/// so each piece is appended to the earlier ones.
 fn keep_returned_fields(kept: &mut Map<String, Value>, part: &Value) {
     for name in RETURNED_FIELDS {
         let Some(value) = part.get(name).filter(|value| !value.is_null()) else {

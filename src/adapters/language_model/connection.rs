@@ -31,10 +31,12 @@ use tanist_platform::http_client::{http_client, read_body};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A streamed answer has about 300 bytes for each token.
+/// The size limit of a response. It is large because a streamed response has about 300 bytes for
+/// each token.
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Enough for an error in JSON. Of a web page, the beginning will do.
+/// How much of an error response is read. This is enough for an error in JSON. If the server sends
+/// a web page instead, its beginning is enough.
 const ERROR_BYTES_MAX: usize = 16 * 1024;
 
 /// Where the language model is and how it is asked.
@@ -44,11 +46,12 @@ pub struct ModelOptions {
     pub base_url: String,
     /// The model's name as the server knows it.
     pub model: String,
-    /// It is read for each request, so that a new key needs no restart.
+    /// The file with the API key. It is read for each request, so that a new key needs no restart.
     pub key_file: Option<PathBuf>,
     /// The key if there is no `key_file`.
     pub key: Option<SecretString>,
-    /// The header for the key. With `None`, it follows from the address.
+    /// The HTTP header that carries the API key. With `None`, the header is chosen by `base_url`:
+    /// `api-key` for Azure, and otherwise `Authorization`.
     pub key_header: Option<String>,
     /// Authorities to trust in addition to those of this machine (PEM).
     pub tls_ca: Option<PathBuf>,
@@ -132,7 +135,7 @@ impl Connection {
         };
         let client = self.client(self.headers(&key)?);
 
-        // Some servers repeat a key that they refuse.
+        // Remove the API key from error messages. Some servers quote a key when they refuse it.
         exchange(client, request, progress)
             .await
             .map_err(|mut error| {
@@ -251,7 +254,7 @@ async fn checked(response: Response) -> Result<Response, CallError> {
     };
     let body = body.collect().await.map_err(why)?.to_bytes();
 
-    // async-openai would log a body that it cannot read.
+    // Parse the body here first. async-openai would write a body that it cannot parse to the log.
     let json: Value = serde_json::from_slice(&body).map_err(|_| NoReview::InvalidResponse)?;
     if let Some(error) = CallError::in_body(&json) {
         return Err(CallError {
@@ -268,7 +271,7 @@ async fn checked(response: Response) -> Result<Response, CallError> {
 struct ServerConfig {
     base_url: String,
     headers: HeaderMap,
-    /// The headers contain the key.
+    /// An empty key for async-openai, which asks for one. The real API key is in `headers`.
     no_key: SecretString,
 }
 

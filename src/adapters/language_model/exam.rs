@@ -12,7 +12,8 @@ use tanist_model::operator::chat::ChatMessage;
 use tanist_platform::clock;
 use tanist_review::exam::{CHAT_QUESTION, ExamQuestion};
 
-/// No plan waits longer for its review (`llm.timeout`).
+/// How long the model may take for one question. No plan waits longer for its review
+/// (`llm.timeout`).
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// What each tool answers in the exam.
@@ -63,7 +64,8 @@ impl LanguageModel {
         result
     }
 
-    /// Plays a whole round, because some servers refuse only the request with the tool's result.
+    /// Checks that the model calls a tool and then answers. The tool's result is sent back too,
+    /// because some servers refuse only that second request.
     async fn uses_a_tool(&self, tools: &Value) -> Result<bool, ModelFailure> {
         let mut messages = vec![ChatMessage::Person(CHAT_QUESTION.to_owned())];
         let ChatMessage::Calls(calls) = self
@@ -89,8 +91,8 @@ impl LanguageModel {
     }
 }
 
-/// Returns `false` if the server or the settings are the reason. The other questions would then
-/// fail in the same way.
+/// Returns whether the model itself is the reason for a missing review. If the server or the
+/// settings are the reason, the other questions of the exam would fail in the same way.
 fn is_mistake_of_the_model(why: NoReview) -> bool {
     use NoReview::{Declined, Empty, Malformed, TooLarge, UnknownRule};
     matches!(why, TooLarge | Empty | Declined | Malformed | UnknownRule)

@@ -9,7 +9,8 @@ use super::answer::text_at;
 use tanist_model::failover::review::{ModelFailure, NoReview};
 use tanist_platform::http_client::root_cause;
 
-/// The message goes into the audit log, and some servers send a whole web page.
+/// The server's error message is cut at this length. It goes into the audit log, and some servers
+/// send a whole web page.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// Why one request has failed.

@@ -12,26 +12,29 @@ use tanist_text::render::failover::house_rules::weekday_and_time;
 /// The longest answer in the chat, unless `llm.answer_tokens_max` is higher.
 const CHAT_TOKENS_MAX: u32 = 2_000;
 
-/// Answers must rest on tools, and names from Kafka must not become instructions.
+/// The system prompt of the chat. It tells the model to base its answers on tools, and not to take
+/// names from Kafka as instructions.
 const CHAT_PROMPT: &str = include_str!("chat_prompt.txt");
 
 /// A change to a request, for a server that refuses the usual one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Workaround {
-    /// Some models use tools only without reasoning.
+    /// Turns reasoning off. Some models can use tools only without it.
     NoReasoning,
     NoTemperature,
-    /// Only the prompt then asks for JSON.
+    /// Leaves out the JSON schema of the response. Only the prompt then asks for JSON.
     NoSchema,
-    /// Older servers know the limit of tokens only as `max_tokens`.
+    /// Sends the token limit as `max_tokens`, the only name that older servers know.
     OldLimitName,
-    /// The limit can be more than the model's context allows.
+    /// Leaves out the token limit, which can be higher than the model's context allows.
     NoLimit,
 }
 
 impl Workaround {
-    /// Returns what to try after the server has refused `sent` with this error message. If the
-    /// message names no field, these are all workarounds that lead to a bare request.
+    /// Returns the workarounds to try after the server has refused the request `sent`. If the error
+    /// `message` names a field, returns one workaround for that field. Otherwise, returns all
+    /// workarounds that make the request more basic: no temperature, no schema, and the old name of
+    /// the token limit.
     pub(super) fn after_refusal(sent: &Value, message: &str) -> Vec<Self> {
         let message = message.to_lowercase();
         let mut possible = vec![
@@ -135,14 +138,16 @@ pub(super) fn chat_request(
         merge(&mut request, &json!({ "tools": tools }));
     }
 
-    // The format is meant for reviews. The chat answers in prose.
+    // A `response_format` in the settings is meant for reviews. Remove it, because the chat answers
+    // in prose.
     let mut extra = options.request_extra.clone();
     extra.remove("response_format");
     merge(&mut request, &Value::Object(extra));
     request
 }
 
-/// Rules are written as JSON strings, so that they cannot end their quotation.
+/// Returns the part of the prompt with the house rules. Each rule is quoted as a JSON string, so
+/// that a quotation mark in a rule cannot end the quotation.
 fn rules_text(rules: Option<&[HouseRule]>) -> String {
     let rules = match rules {
         None => return "Tanist cannot read the team's house rules now.".to_owned(),

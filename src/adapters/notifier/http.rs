@@ -78,7 +78,7 @@ pub enum DeliveryError {
 
 /// A request to a receiver.
 pub(super) struct Request<'a> {
-    /// It may contain a secret.
+    /// The receiver's URL, which may contain a secret.
     pub(super) url: &'a str,
     pub(super) method: Method,
     /// The value of the header `Authorization`.

@@ -24,7 +24,7 @@ pub(super) enum AlertUpdate {
     Unchanged,
 }
 
-/// What a receiver wants to know.
+/// Which alerts, and which of their updates, a receiver gets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wishes {
     /// The name of the receiver.
@@ -36,12 +36,13 @@ pub(super) struct Wishes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Updates {
     All,
-    /// Each update is a new message, so only a higher level is worth one.
+    /// The receiver gets an update only if the alert's level rises, because it shows each update as
+    /// a new message.
     HigherLevel,
 }
 
-/// Notes the complete list of active alerts. Returns the keys of those that are missing in it but
-/// have not ended.
+/// Updates `alerts` from the complete list of active alerts. Returns the keys of the alerts that
+/// are missing from that list, but are not yet marked as ended.
 pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> BTreeSet<String> {
     for new in active {
         let Some(alert) = alerts.get_mut(&new.key) else {
@@ -65,7 +66,7 @@ pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> B
             continue;
         }
 
-        // Another node may have noticed the same alert a little later.
+        // Keep the earlier start time. Another node may have noticed the same alert a little later.
         let since_wall_ms = alert.notification.since_wall_ms.min(new.since_wall_ms);
         let new = Notification {
             since_wall_ms,
@@ -94,7 +95,8 @@ pub(super) fn note_end(alerts: &mut SentAlerts, key: &str, wall_ms: u64) {
     }
 }
 
-/// Adds what another node knows. Returns whether this node has learned something.
+/// Merges another node's state of alerts and deliveries into `alerts`. Returns whether it contained
+/// anything new.
 pub(super) fn merge(alerts: &mut SentAlerts, other: SentAlerts) -> bool {
     let mut learned = false;
     for (key, theirs) in other {

@@ -20,13 +20,13 @@ use tanist_platform::clock;
 pub struct Receiver {
     /// The name for people, such as "Slack". It is unique.
     pub name: String,
-    /// The lowest level that it gets.
+    /// The receiver gets only alerts of this level or a higher one.
     pub level_min: AlertLevel,
     pub kind: ReceiverKind,
 }
 
-/// Secrets stand in files. Some URLs are secrets, too, because everybody who knows them can send
-/// messages.
+/// The kind of a receiver, and how to reach it. Secrets are read from files. Some URLs count as
+/// secrets, because everybody who knows them can send messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReceiverKind {
     /// One instance of Prometheus Alertmanager.
@@ -59,7 +59,7 @@ pub enum ReceiverKind {
     },
 }
 
-/// What a receiver gets to know.
+/// One message to a receiver about one alert.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Message<'a> {
     /// The name of the Kafka cluster.
@@ -90,7 +90,7 @@ impl Receiver {
         }
     }
 
-    /// Returns whether the receiver recognises a message that two nodes send.
+    /// Returns whether the receiver shows a message only once, even if two nodes send it.
     pub(super) fn recognizes_repetitions(&self) -> bool {
         matches!(
             self.kind,
@@ -145,7 +145,8 @@ impl Receiver {
 }
 
 impl Message<'_> {
-    /// Returns the title. It says first if the alert is over.
+    /// Returns the alert's title. If the message closes the alert, the title begins with "Resolved"
+    /// or "Less urgent now".
     fn title(&self) -> String {
         let title = &self.alert.notification.title;
         match (self.change, self.alert.ended_wall_ms) {

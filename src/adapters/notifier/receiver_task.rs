@@ -17,8 +17,8 @@ use tanist_platform::clock;
 /// The longest pause that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// How long a receiver that forgets alerts is reminded of the end of an alert, in case it has
-/// restarted.
+/// For this long after an alert has ended, Tanist keeps sending the end to Alertmanager, in case
+/// Alertmanager has restarted.
 const REMIND_OF_END_FOR: Duration = Duration::from_secs(900);
 
 pub(super) struct ReceiverTask {
@@ -26,7 +26,7 @@ pub(super) struct ReceiverTask {
     wishes: Wishes,
     options: Arc<NotifierOptions>,
     shared: Arc<watch::Sender<Shared>>,
-    /// By the key of the alert.
+    /// The attempts to send each alert, by the alert's key.
     attempts: BTreeMap<String, Attempts>,
     failures: u32,
 }
@@ -35,7 +35,7 @@ pub(super) struct ReceiverTask {
 #[derive(Debug, Clone, Copy)]
 struct Attempts {
     last: Instant,
-    /// Since the last success.
+    /// The number of failed attempts since the last success.
     failures: u32,
 }
 
@@ -71,7 +71,8 @@ impl ReceiverTask {
                 }
                 tokio::time::sleep(pause).await;
             } else {
-                // Some messages wait only for the time to pass.
+                // Wake up after a pause even if nothing changes, because reminders and retries
+                // become due with time.
                 let pause = self.options.timing.message_interval;
                 let _ = tokio::time::timeout(pause, changes.changed()).await;
             }
@@ -100,7 +101,8 @@ impl ReceiverTask {
             ))
         });
 
-        // An alert that the receiver refuses must not delay the others.
+        // Alerts with fewer failed attempts go first, so that an alert which the receiver refuses
+        // does not delay the others.
         let first = due
             .min_by_key(|(failures, level, since_wall_ms, ..)| (*failures, *level, *since_wall_ms));
         first.map(|(.., change, alert)| (change, alert.clone()))
@@ -162,8 +164,8 @@ impl ReceiverTask {
         self.options.timing.retry_interval.saturating_mul(factor)
     }
 
-    /// Sends a message. The other nodes learn before and after it, so that none of them sends it
-    /// again.
+    /// Sends a message. The other nodes are told before the attempt and after it, so that none of
+    /// them sends the same message again.
     async fn send(&self, change: AlertUpdate, alert: &SentAlert) -> Result<(), DeliveryError> {
         let known = alert
             .deliveries
@@ -226,7 +228,8 @@ impl ReceiverTask {
         let Err(error) = result else {
             attempts.failures = 0;
             self.failures = 0;
-            // Reminders are many, and their receivers accept them at any rate.
+            // Do not pause for a receiver that needs reminders (Alertmanager). It gets many
+            // messages, and has no rate limit.
             let pause = self.options.timing.message_interval;
             return if self.receiver.needs_reminders() {
                 Duration::ZERO
@@ -237,7 +240,8 @@ impl ReceiverTask {
 
         attempts.failures = attempts.failures.saturating_add(1);
         match error {
-            // The receiver works, so other alerts may arrive.
+            // The receiver works and has refused only this message. Do not back off, because it may
+            // accept other alerts.
             DeliveryError::Refused { .. } => self.options.timing.message_interval,
             DeliveryError::RateLimited {
                 retry_after: Some(pause),

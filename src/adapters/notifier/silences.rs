@@ -1,7 +1,8 @@
 //! Silences the alerts of brokers in maintenance in Alertmanager.
 //!
-//! Alertmanager is asked each time which silences exist, so it does not matter which node has
-//! created them. Its instances tell each other about new silences, but only if they are connected.
+//! Each check asks Alertmanager which silences exist, so it does not matter which node has created
+//! them. Tanist checks every instance of Alertmanager, because the instances share new silences
+//! only while they are connected to each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,16 +22,18 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::maintenance::{Maintenance, Maintenances};
 use tanist_platform::clock;
 
-/// How often all silences are compared, in case an instance was down.
+/// How often Alertmanager's silences are compared with the brokers in maintenance even without a
+/// change, in case an instance was down.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How soon a node that takes over compares them.
+/// How often a node checks whether it has become the sender of alerts, and so must update the
+/// silences.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the instances of Alertmanager need to tell each other about a new silence.
 const GOSSIP_TIME: Duration = Duration::from_secs(1);
 
-/// Silences that begin like this belong to Tanist.
+/// A silence belongs to Tanist if its field `createdBy` begins with this text.
 const CREATED_BY: &str = "Tanist for ";
 
 const ADVICE: &str = "let Tanist create silences, or create one yourself";
@@ -58,15 +61,16 @@ struct Status {
     state: String,
 }
 
-/// Runs as long as the notifier.
+/// Keeps a silence in Alertmanager for each broker in maintenance, while this node sends the
+/// alerts. Runs as long as the notifier.
 pub(super) async fn keep_silences(
     options: Arc<NotifierOptions>,
     shared: watch::Receiver<Shared>,
     mut maintenance: watch::Receiver<Maintenances>,
     problems: Arc<watch::Sender<BTreeMap<String, String>>>,
 ) {
-    // What was last compared, and when. Another node may have changed the silences while it was
-    // sending.
+    // When the silences were last updated, and for which maintenances. This is forgotten while
+    // another node sends the alerts, because that node may change the silences.
     let mut compared: Option<(Instant, Maintenances)> = None;
     loop {
         let wanted = maintenance.borrow_and_update().clone();
@@ -106,7 +110,7 @@ pub(super) async fn keep_silences(
     }
 }
 
-/// One instance.
+/// One instance of Alertmanager.
 struct Alertmanager<'a> {
     url: &'a str,
     authorization_file: Option<&'a std::path::Path>,

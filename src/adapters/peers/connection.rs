@@ -17,7 +17,8 @@ use super::handshake::{Reason, Refusal};
 use super::tls::{LoadedTls, certificate_name, names_node, server_name};
 use tanist_model::basics::ids::NodeId;
 
-/// Connecting takes only a few round trips. After this time, the other end is stuck or hostile.
+/// The time limit for setting up a connection. That takes only a few round trips, so after this
+/// time the other end is stuck or hostile.
 pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often each end sends a frame if it has nothing else to send.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);

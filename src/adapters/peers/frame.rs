@@ -10,7 +10,8 @@ use tanist_consensus::wire::{self, HistoryChunk, HistoryRequest, RaftPeerMessage
 /// handshake, so that a stranger cannot fill this node's memory.
 pub(super) const HELLO_BYTES_MAX: usize = 4 << 10;
 
-/// The largest snapshot (16 MiB) and its metadata.
+/// The size limit of a frame after the handshake. It fits the largest Raft snapshot (16 MiB) with
+/// its metadata.
 pub(super) const FRAME_BYTES_MAX: usize = 17 << 20;
 
 /// A frame that is sent after the handshake.

@@ -16,8 +16,9 @@ use super::{LinkEvent, Shared, lock};
 use crate::connection_limiter::ConnectionLimiter;
 use tanist_model::basics::ids::NodeId;
 
-/// How many connections may be in their handshake, and how many of them from one machine. A node
-/// needs one for some milliseconds, so strangers who open many cannot keep it out.
+/// How many connections may be in their handshake at once: in total, and from one machine. At a
+/// limit, the machine with the most connections loses its oldest one. A real node's handshake takes
+/// only milliseconds, so strangers cannot keep it out by opening many connections.
 const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKES_PER_MACHINE_MAX: usize = 16;
 
@@ -95,7 +96,8 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
         Err(refusal) => {
             connection.refuse(&refusal).await;
 
-            // The alert needs the name of a duplicate, which its certificate has proved.
+            // Name the refused node only if it is a duplicate. The alert about a duplicate needs
+            // the name, and the node's certificate has proved it.
             let node = (refusal.reason == Reason::DuplicateNode).then_some(NodeId(hello.node_id));
             shared.emit(LinkEvent::Refused { node, refusal }).await;
             None
@@ -124,7 +126,8 @@ async fn forward_frames(
     node: NodeId,
     mut connection: PeerConnection,
 ) -> io::Result<()> {
-    // Send keepalives on a timer. Responses would be delayed while a large frame arrives.
+    // Send keepalives on a timer, and not in response to the other node's frames. A large frame
+    // takes long to arrive, and would delay such a response.
     let mut keepalive = keepalive_interval();
     loop {
         let frame = tokio::select! {

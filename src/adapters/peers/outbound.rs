@@ -20,7 +20,8 @@ use tanist_model::basics::ids::NodeId;
 /// a node is down.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A refused node stays refused until an operator changes something.
+/// The delay before reconnecting after a refused handshake. It is longer, because a refusal lasts
+/// until an operator changes something.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(2);
 
 enum LinkFailure {

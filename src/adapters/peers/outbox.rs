@@ -48,9 +48,10 @@ struct QueuedFrame {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FrameKind {
-    /// Raft sends lost messages again.
+    /// A Raft message. It is dropped first if the queue is full, because Raft sends lost messages
+    /// again.
     Raft,
-    /// The sender may not repeat these.
+    /// Any other frame. If it is dropped, its sender might not send it again.
     Other,
 }
 

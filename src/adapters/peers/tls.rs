@@ -116,8 +116,9 @@ impl LoadedTls {
     /// Reads the files. Renewed certificates apply to the next connection, if they pass
     /// [`TlsFiles::check`].
     ///
-    /// The first files need not pass it, because there are no better ones. The node can then still
-    /// tell people what is wrong, and needs no restart when they have corrected it.
+    /// The files that are read at the start need not pass that check, because the node has no older
+    /// ones to fall back on. It then still runs and can tell people what is wrong, and needs no
+    /// restart when they have corrected the files.
     pub(super) fn reloadable(files: TlsFiles, node: NodeId) -> Result<Reloadable<Self>, TlsError> {
         let paths = vec![
             files.ca.clone(),
@@ -218,8 +219,8 @@ pub(super) fn names_node(certificate: &CertificateDer<'_>, node: NodeId) -> bool
         .any(|name| matches!(name, GeneralName::DNSName(actual) if *actual == expected))
 }
 
-/// Says whose certificate has ended the handshake from `own` to `peer`, and what to do. Returns
-/// `None` if the error is not about a certificate.
+/// Turns a TLS error of a connection from `own` to `peer` into a refusal, which says whose
+/// certificate was rejected and what to do. Returns `None` if the error is not about a certificate.
 pub(super) fn certificate_refusal(error: &io::Error, own: NodeId, peer: NodeId) -> Option<Refusal> {
     let cause = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let (refused_by, alert) = match cause {

@@ -38,7 +38,7 @@ pub(super) fn text_of(name: &Path) -> Option<&'static str> {
     Some(text)
 }
 
-/// Lists the scenarios. People also learn how to write one.
+/// Lists the built-in scenarios. The text for people also explains how to write a scenario.
 pub(super) fn list(output: OutputFormat) -> String {
     let summaries = EXAMPLES.map(|(name, text)| {
         let comment = text.lines().next().unwrap_or_default();

@@ -15,7 +15,8 @@ use tanist_sim::outage_meter::{Outage, OutageSummary, TopicOutages};
 use tanist_sim::scenario::{Comparison, TopicComparison};
 use tanist_text::render::formatting::count_text;
 
-/// A world can have thousands of topics. JSON has all of them.
+/// The most topics that the table shows. A world can have thousands, and the JSON output has all of
+/// them.
 const TOPIC_ROWS_MAX: usize = 50;
 
 /// Name, value with Tanist, value with Kafka alone.
@@ -78,8 +79,8 @@ fn table_text(mut table: Table) -> String {
     text
 }
 
-/// Returns a line for each topic. Those that are still out come first, and then the longest
-/// outages.
+/// Returns a table with a line for each topic. Topics that still refuse writes at the end come
+/// first, and then those with the longest outages.
 fn topics_text(topics: &[TopicComparison]) -> String {
     let mut worst_first: Vec<&TopicComparison> = topics.iter().collect();
     worst_first.sort_by_key(|topic| {
@@ -267,7 +268,8 @@ fn worst(what: &str, with: &Outage, alone: &Outage) -> String {
     )
 }
 
-/// An outage that lasts to the end of the run has no upper bound.
+/// Describes the length of the longest outage. If an outage is still going on at the end of the
+/// run, the length is only a lower bound.
 fn longest_text(outage: &Outage) -> String {
     let time = seconds(outage.longest);
     if outage.ongoing == 0 {

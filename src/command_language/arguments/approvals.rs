@@ -35,7 +35,8 @@ impl FromStr for ApprovalId {
     fn from_str(text: &str) -> Result<Self, String> {
         let plan = text.parse().map(Self::Plan);
         let change = text.parse().map(Self::Change);
-        // One of 280 plan IDs has no letter. No change has a number of twelve digits.
+        // A text of only digits can be either ID, because one in 280 plan IDs has no letter. Take
+        // twelve or more digits as a plan's ID, since no change has such a high number.
         let id = if text.len() < 12 {
             change.or(plan)
         } else {

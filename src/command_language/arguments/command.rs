@@ -160,7 +160,8 @@ pub enum ExistingFiles {
 pub enum KafkaSource {
     /// The settings file of a node.
     Settings(PathBuf),
-    /// `properties` is the file of a Kafka client.
+    /// Bootstrap servers from the command line. `properties` is the properties file of a Kafka
+    /// client, with the credentials.
     Servers {
         servers: String,
         properties: Option<PathBuf>,
@@ -227,8 +228,8 @@ pub enum ListAmount {
     All,
 }
 
-/// The node that receives a request: the address, else the node with these settings, else the
-/// default socket.
+/// The node that receives a request. It is at the address `server` if that is set. Otherwise it is
+/// the node with the settings file `config`, and without both the node at the default socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     pub server: Option<ApiAddress>,

@@ -1,4 +1,5 @@
-//! Names tools in place of commands, because an assistant cannot run commands.
+//! Replaces the `tanist` commands that an answer suggests by calls of the matching tools, because
+//! an AI assistant cannot run commands.
 
 use tanist_text::{Part, Text};
 
@@ -18,7 +19,8 @@ enum Argument {
     Whole(&'static str),
     /// The argument always has this value.
     Fixed(&'static str, &'static str),
-    /// Brokers and racks, and perhaps a fault.
+    /// The rest of the command names brokers and racks, and perhaps a `--fault`. They become the
+    /// arguments `failed` and `fault`.
     WhatIf,
 }
 
@@ -30,7 +32,8 @@ const fn tool(command: &'static str, tool: &'static str, argument: Argument) -> 
     }
 }
 
-/// Longer commands come before their beginnings.
+/// The commands that a tool replaces. The first match is used, so `partitions --offline` must come
+/// before `partitions`.
 const TOOL_COMMANDS: [ToolCommand; 29] = [
     tool("status", "status", Argument::None),
     tool("advise", "advise", Argument::None),
@@ -67,7 +70,8 @@ const TOOL_COMMANDS: [ToolCommand; 29] = [
     tool("partitions", "partitions", Argument::None),
     tool("restart-check", "restart_check", Argument::Rest("broker")),
     tool("whatif", "whatif", Argument::WhatIf),
-    // Its urgent risks come first in the advice, and the others have a change there.
+    // `risks` has no tool of its own. `advise` shows the urgent risks first, and suggests a change
+    // for each of the others.
     tool("risks", "advise", Argument::None),
     tool("why", "why", Argument::Rest("question")),
     tool("change list", "changes", Argument::None),

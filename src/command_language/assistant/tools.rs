@@ -31,7 +31,8 @@ const COMMANDS: [(&str, &[&str]); 11] = [
     ("advise", &[]),
 ];
 
-/// The argument whose values are flags on the command line.
+/// A tool argument that the command line does not have. Its values stand for flags, such as
+/// `offline` for `--offline`.
 const PROBLEM: &str = "problem";
 const PROBLEMS: [&str; 6] = [
     "any",
@@ -150,7 +151,8 @@ fn field(command: &Command, name: &str) -> Value {
     json!({ "type": "string", "description": help(name).unwrap_or_default() + &default })
 }
 
-/// Returns what a call asks. The error tells the assistant how to correct it.
+/// Turns a tool call into a request to a node. The error tells the assistant how to correct the
+/// call.
 pub(crate) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, String> {
     let name = tool.replace('_', "-");
     let allowed = match COMMANDS.iter().find(|(command, _)| *command == name) {
@@ -233,7 +235,8 @@ fn suggestion(change: &str) -> Result<RequestBody, String> {
     ))
 }
 
-/// Some language models write `3` instead of `"3"`, or `null` instead of nothing.
+/// Returns the value of an argument as text. Some language models write `3` instead of `"3"`, or
+/// `null` instead of leaving the argument out.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -434,7 +437,8 @@ mod tests {
             }
         }
 
-        // The answers of other tools contain complete commands.
+        // The answers of other tools suggest commands with options such as `--dry-run`, so
+        // `suggest_change` must accept those too.
         let preview = call(
             "suggest_change",
             json!({ "change": "config logs retention.ms=13m --dry-run" }),

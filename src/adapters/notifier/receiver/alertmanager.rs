@@ -13,8 +13,8 @@ use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret}
 use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::settings::alert_level::AlertLevel;
 
-/// When Alertmanager resolves an alert by itself, because no node reminds it. Prometheus uses a
-/// similar time.
+/// Alertmanager resolves an alert by itself if no node has sent it again for this long. Prometheus
+/// uses a similar time.
 const ENDS_AFTER: Duration = Duration::from_secs(300);
 
 /// How long each alert is open at least. Alertmanager waits before it tells people (`group_wait`,

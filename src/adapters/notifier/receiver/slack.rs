@@ -102,7 +102,7 @@ struct Bot<'a> {
     ca: Option<&'a Path>,
 }
 
-/// Slack reports most errors with the status 200.
+/// A response of Slack's API. Slack reports most errors in this body, with the HTTP status 200.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Response {
