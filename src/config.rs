@@ -24,7 +24,8 @@ pub use host_port::HostPort;
 pub use print::{print, to_json, values};
 pub use sections::Settings;
 
-/// In bytes. A file with all settings and comments has about 20 KiB.
+/// The size limit of a settings file, in bytes. A file with all settings and comments has about 20
+/// KiB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// All problems with the settings.
@@ -73,7 +74,8 @@ pub fn load_kafka(
     parse_kafka(&file.display().to_string(), &read_file(file)?, variables)
 }
 
-/// Like [`load_kafka`], for text. Errors call the text `file`.
+/// Like [`load_kafka`], but reads the settings from `text`. Error messages name `file` as its
+/// source.
 pub fn parse_kafka(
     file: &str,
     text: &str,
@@ -82,8 +84,8 @@ pub fn parse_kafka(
     Ok(parse_needed(file, text, variables, |name| name.starts_with("kafka."))?.0)
 }
 
-/// Loads the settings, and tries to read every file that they name. Other commands do without,
-/// because not everybody may read the secrets.
+/// Loads the settings, and checks that every file that they name is readable. `load` omits this
+/// check, because not every user may read the files with secrets.
 pub fn check(
     file: &Path,
     variables: impl IntoIterator<Item = Variable>,
@@ -144,7 +146,7 @@ fn read_file(file: &Path) -> Result<String, ConfigError> {
     text.map_err(|reason| ConfigError::of_file(file.display().to_string(), reason))
 }
 
-/// Reads settings from text. Errors call the text `file`.
+/// Reads the settings from `text`. Error messages name `file` as its source.
 pub(crate) fn parse(
     file: &str,
     text: &str,
@@ -290,8 +292,8 @@ fn read_table(
 /// needs no quotes.
 fn read_variable(variable: &OsStr, value: &OsStr) -> Option<Written> {
     let variable = variable.to_str()?;
-    // Kubernetes also sets variables that begin with `TANIST_`, but none with two underscores in a
-    // row.
+    // Only a variable with two underscores in a row is a setting. Kubernetes also sets variables
+    // that begin with `TANIST_`, but their names have only single underscores.
     if !variable.contains("__") {
         return None;
     }

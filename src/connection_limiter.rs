@@ -12,7 +12,8 @@ use std::net::IpAddr;
 pub(crate) struct ConnectionLimiter<C> {
     all_max: usize,
     per_machine_max: usize,
-    /// Each connection has a number, which grows.
+    /// The connections by the address of their machine. Each has a sequence number, which is higher
+    /// for newer connections.
     machines: BTreeMap<IpAddr, VecDeque<(u64, C)>>,
     next_number: u64,
 }
@@ -36,7 +37,8 @@ impl<C> ConnectionLimiter<C> {
         });
     }
 
-    /// Adds a connection. Returns the one that must be closed for it, if a limit is exceeded.
+    /// Adds a connection. If that exceeds a limit, returns an older connection that the caller must
+    /// close.
     pub(crate) fn add(&mut self, address: IpAddr, connection: C) -> Option<C> {
         let own = self.machines.entry(machine(address)).or_default();
         own.push_back((self.next_number, connection));
@@ -62,7 +64,8 @@ impl<C> ConnectionLimiter<C> {
     }
 }
 
-/// Returns one address for each machine. With IPv6, a machine usually has 2^64 of them.
+/// Returns the address that identifies a client's machine. For IPv6 this is the /64 prefix, because
+/// one machine usually has all 2^64 addresses in it.
 fn machine(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6((u128::from(address) >> 64 << 64).into()),

@@ -72,7 +72,7 @@ pub(super) async fn run_demo(
         }
         interactive::run(&show, &mut demo, &mut nodes, &mut out).await?;
     } else {
-        // Ctrl+C must not leave the folder of the nodes behind.
+        // Catch Ctrl+C, so that the temporary folder of the nodes is still deleted.
         let stopped = stop_signal()?;
         tokio::select! {
             played = tour::play(&show, model.as_ref(), &mut demo, &mut nodes, &mut out) => played?,
@@ -101,7 +101,8 @@ async fn listen(port: Option<u16>) -> anyhow::Result<HttpServer> {
         .with_context(|| format!("cannot listen on {address} (try another --port)"))
 }
 
-/// Opens the page if there is a desktop. Otherwise, the address in the terminal must do.
+/// Opens the page in a browser if this machine has a desktop. Otherwise, the person must use the
+/// address that is printed in the terminal.
 pub(super) fn open_browser(address: &str) {
     let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"]
         .iter()

@@ -99,7 +99,8 @@ const RECOVER_BYTES_MAX: u64 = 4 << 20;
 
 pub(super) const QUEUED_REQUESTS_MAX: usize = 64;
 
-/// An operator may have to free disk space before the audit log can be opened.
+/// How long a node waits before it tries again to open the audit log. An operator may have to free
+/// disk space first.
 const AUDIT_OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) const AUDIT_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -135,10 +136,10 @@ pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Res
     )
 }
 
-/// What is different in a node of `tanist watch`.
+/// The extra options of a node that `tanist watch` runs.
 pub(super) struct Watching {
     pub(super) token: StartToken,
-    /// The arguments that name the cluster, as a shell reads them.
+    /// The arguments of `tanist watch` that name the cluster, quoted for a shell.
     pub(super) arguments: String,
     pub(super) reword: Reword,
 }
@@ -214,8 +215,9 @@ pub(super) async fn run_node(
         reviewer: Arc::new(model.clone()),
     };
 
-    // An answer can pass over all partitions, and holds the monitor's lock meanwhile. So no task
-    // that uses the monitor may run on the threads that keep time.
+    // Answering a request can iterate over all partitions while it holds the monitor's lock. So all
+    // tasks that use the monitor get their own thread, where they cannot delay pings, Raft or
+    // timers.
     let answers = OwnThread::start("answers").context("cannot start the thread for answers")?;
     let (observations, monitor, monitoring) = answers.host(start_monitor);
     let parts = SharedParts {
@@ -345,8 +347,9 @@ impl SharedParts<'_> {
         )));
     }
 
-    /// Starts the tasks that check the language model and the access to Kafka. Returns their
-    /// results for people, and the changes of the authentication problems for the driver.
+    /// Starts the tasks that check the language model and the access to Kafka. Returns the problems
+    /// that they find, for `tanist status`, and a channel that tells the driver when the
+    /// authentication problems change.
     fn start_checks(
         &self,
         tasks: &mut Vec<JoinHandle<()>>,
@@ -504,8 +507,9 @@ impl SharedParts<'_> {
             mode: self.mode.clone(),
             people,
             events: self.events.clone(),
-            // Each client asks one question at a time. Real plans must not queue behind dry runs,
-            // which any reader can start.
+            // A client of the language model asks one question at a time. Dry runs get their own
+            // queue, because any reader can start them, and they must not delay the reviews of real
+            // plans.
             reviewer: self
                 .model
                 .as_ref()
@@ -531,8 +535,8 @@ impl SharedParts<'_> {
         let retention = self.settings.audit.retention;
 
         tokio::spawn(exit_on_panic(async move {
-            // This takes minutes for millions of records. No decision needs them, so the node runs
-            // meanwhile.
+            // Opening the audit log takes minutes if it has millions of records. No decision needs
+            // them, so the node runs meanwhile.
             let opened =
                 open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL, &report).await;
             let history = History::new(
@@ -613,7 +617,8 @@ async fn start_consensus(
     Ok((started, checkpoint, unstored))
 }
 
-/// Refuses the data of a single node for a trio, and the other way round.
+/// Fails if a node of a trio starts with the data directory of a single node, or the other way
+/// round.
 fn check_members(settings: &Settings, stored: &SnapshotData) -> Result<(), CommandError> {
     let dir = settings.node.data_dir.display();
     let is_of_single_node = !stored.members.voters.is_empty() && stored.trio == TrioId::default();
@@ -640,14 +645,15 @@ fn check_members(settings: &Settings, stored: &SnapshotData) -> Result<(), Comma
     })
 }
 
-/// Answers the requests that need recent log end offsets, also those of the other nodes.
+/// Answers the requests that need recent log end offsets, including requests that other nodes have
+/// forwarded to this one.
 async fn answer_about_replicas(
     handler: Arc<RequestHandler>,
     mut requests: mpsc::Receiver<PendingRequest>,
 ) {
     while let Some(PendingRequest { request, reply }) = requests.recv().await {
         let handler = Arc::clone(&handler);
-        // The operator may have gone.
+        // Sending fails if the operator no longer waits for the answer.
         tokio::spawn(async move { drop(reply.send(handler.ask_monitor(&request).await)) });
     }
 }
@@ -694,8 +700,8 @@ fn controller_options(
     }
 }
 
-/// On the node's own machine, everybody may read, unless a setting forbids it. For more, people
-/// need a token or a certificate.
+/// Returns the access rules of the HTTP port. On the node's own machine, everybody may read, unless
+/// `http.read_without_login` is off. For anything else, people must sign in.
 fn access(settings: &Settings, people: People) -> Access {
     let role = if settings.http.read_without_login {
         UserRole::Reader
@@ -729,8 +735,8 @@ fn site_options(settings: &Settings) -> SiteOptions {
     }
 }
 
-/// Uses the certificate for people, if the settings have one. A renewed one applies to the next
-/// connection.
+/// Returns the TLS acceptors of the HTTP port, or `None` if `api.tls` is not set. A renewed
+/// certificate applies to the next connection.
 fn acceptors(settings: &Settings) -> Result<Option<Acceptors>, TlsError> {
     let api = &settings.api;
     let (Some(cert), Some(key), Some(ca)) = (
@@ -807,11 +813,12 @@ fn link_options(settings: &Settings, cluster: &ClusterId, admission: Admission) 
     }
 }
 
-/// Longer than a handshake may take. A slow node must not be taken for a stopped one.
+/// How long this node waits for another node to accept or refuse it. This is longer than a
+/// handshake may take, so that a slow node is not mistaken for a stopped one.
 const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Asks a running node whether it refuses this node. Returns `None` if it accepts this node or is
-/// not running.
+/// Connects to `peer` and returns why it refuses this node. Returns `None` if the peer accepts this
+/// node or is not running.
 pub(super) async fn refusal_by_peer(
     settings: &Settings,
     cluster: &ClusterId,

@@ -34,7 +34,8 @@ impl OwnThread {
 
 impl Drop for OwnThread {
     fn drop(&mut self) {
-        // Otherwise the runtime waits for its tasks, which is not allowed inside of another one.
+        // A plain drop of the runtime would block until its tasks end, which tokio does not allow
+        // inside another runtime.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

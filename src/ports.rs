@@ -42,10 +42,11 @@ pub trait Actuator: Send + Sync {
         within: Duration,
     ) -> impl Future<Output = Applied> + Send;
 
-    /// Reads the metadata from two brokers outside `excluded`, to verify a plan. Returns the
-    /// metadata of each broker, so that a broker with old metadata is noticed. Fewer brokers may
-    /// respond within the time limit. Such a result comes a little later, because the controller
-    /// repeats the read-back at once.
+    /// Reads the metadata from two brokers outside `excluded`, to verify a plan. Returns each
+    /// broker's metadata separately, so that a broker with stale metadata is noticed.
+    ///
+    /// If fewer than two brokers respond within the time limit, the result is delayed a little. The
+    /// controller repeats such a read-back at once, and would otherwise spin.
     fn read_back(
         &self,
         excluded: &BTreeSet<BrokerId>,
@@ -84,9 +85,11 @@ pub enum ConsensusEvent {
     MemberStores(BTreeMap<NodeId, String>),
     /// The number of voters in Raft. A new or recovered trio begins with one.
     RaftVoters(usize),
-    /// The named node runs with the data of another trio. Each attempt to connect repeats this.
+    /// The named node runs with the data of another trio. This event is repeated at each attempt to
+    /// connect.
     OtherTrio(NodeId),
-    /// This node has refused a second node with this name. Each attempt to connect repeats this.
+    /// This node has refused a second process that uses this node ID. This event is repeated at
+    /// each attempt to connect.
     DuplicateNode(NodeId),
     Committed {
         index: RaftIndex,

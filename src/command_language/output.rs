@@ -22,7 +22,8 @@ pub struct OutputStyle {
     pub terminal_lines: Option<u16>,
 }
 
-/// Lines of the terminal that a list leaves for its summary, its head and the next prompt.
+/// How many lines of the terminal a list leaves free for its summary, its column headings and the
+/// next prompt.
 const OTHER_LINES: u16 = 6;
 
 impl OutputStyle {

@@ -50,8 +50,8 @@ pub fn create_token() -> Option<String> {
     Some(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(secret)))
 }
 
-/// Returns the request that makes this the only token of a person. `None` takes the present one
-/// away.
+/// Returns the request that makes `token` the only token of a person. With `None`, the request
+/// revokes the person's token.
 pub fn token_request(person: Person, token: Option<&str>) -> RequestBody {
     set(&PersonSetting::Token(person), token.map(digest))
 }

@@ -1,4 +1,5 @@
-//! Sending requests: the command line sends them to a node, and the web page to its own node.
+//! The interface for sending operators' requests. The command line sends them to a node over a
+//! connection, and the web page passes them to the node that serves it.
 
 use super::address::AskError;
 use tanist_model::answer::response::OperatorResponse;

@@ -72,7 +72,8 @@ pub(crate) struct CallArguments {
     pub(crate) accept_interruption: bool,
 }
 
-/// Without its placeholder, the command would restart the same machine each time.
+/// Checks that a restart command contains `placeholder`, which stands for a node ID. Without it,
+/// the command would restart the same machine each time.
 fn with_placeholder(command: &str, placeholder: &str) -> Result<String, String> {
     if command.contains(placeholder) {
         return Ok(command.to_owned());
@@ -128,7 +129,7 @@ impl CallArguments {
         }
     }
 
-    /// Returns the command line that goes on with the same options.
+    /// Returns the command line that resumes this restart with the same options.
     pub(crate) fn resume_command(&self) -> String {
         let timeout = humantime::format_duration(self.timeout).to_string();
         let options = [

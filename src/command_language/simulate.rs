@@ -9,8 +9,8 @@ use clap::Args;
 use tanist_sim::injected_bug::InjectedBug;
 use tanist_sim::random::RandomWorld;
 
-/// A failed run becomes a scenario, which may last 1000 days. This limit leaves time before and
-/// after the faults.
+/// The longest time for which random faults are injected. A failed run is saved as a scenario,
+/// which may last 1000 days. This limit leaves time before and after the faults.
 const SIMULATED_HOURS_MAX: u64 = 23_990;
 
 /// The heading of the options that only `--help` shows.
@@ -136,7 +136,7 @@ pub struct SimulateArguments {
     timeline: bool,
 }
 
-/// What the arguments mean.
+/// The simulation that the arguments of `tanist demo` or `tanist simulate` ask for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Simulation {
     /// List the built-in scenarios.
@@ -170,11 +170,11 @@ pub enum Simulation {
 /// What to do with the output of a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScenarioOutput {
-    /// Print it, and compare the outages with those of Kafka alone.
+    /// Print the output, and compare the outages with those of a run without Tanist.
     WithSummary,
-    /// Print it.
+    /// Only print the output.
     TimelineOnly,
-    /// Write it into the scenario file.
+    /// Write the output into the scenario file.
     RewriteFile,
 }
 

@@ -21,7 +21,7 @@ pub fn stdout_style() -> Style {
         .filter(|width| *width > 0)
         .unwrap_or(DEFAULT_WIDTH_COLUMNS);
 
-    // See no-color.org: an empty value does not count.
+    // `NO_COLOR` turns colours off only if its value is not empty (see no-color.org).
     let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     Style {
         width,
@@ -48,7 +48,8 @@ pub fn stdout_lines() -> Option<u16> {
     Some(size.ws_row).filter(|lines| *lines > 0)
 }
 
-/// Returns how the person has called this program. After `cargo run`, `tanist` is not on the PATH.
+/// Returns the name or path by which this program was started, for commands that Tanist suggests. A
+/// plain `tanist` may not work: after `cargo run`, it is not on the PATH.
 pub(crate) fn program() -> String {
     let called = std::env::args_os()
         .next()

@@ -20,7 +20,8 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Checks neither value. Use `str::parse` for text that people have written.
+    /// Creates an address without validating the host or the port. Use `str::parse` for text that
+    /// people have written.
     pub fn new(host: &str, port: u16) -> Self {
         Self {
             host: host.to_owned(),
@@ -85,8 +86,8 @@ impl From<HostPort> for String {
     }
 }
 
-/// Like Kafka, one string with commas between the addresses. Kafka's clients ignore a protocol in
-/// front of an address, and empty entries.
+/// As in Kafka, a list of addresses is one string with commas between them. Like Kafka's clients,
+/// Tanist ignores empty entries, and a protocol in front of an address.
 impl ListItem for HostPort {
     fn list_to_file(list: &[Self]) -> Json {
         list.iter()

@@ -22,7 +22,8 @@ use login_module::LoginOptions;
 
 pub use librdkafka::{ClientProperties, for_librdkafka};
 
-/// Properties that can contain references such as `${env:NAME}` and that Tanist needs.
+/// The prefixes of the properties that Tanist needs. References such as `${env:NAME}` are resolved
+/// only in these properties.
 const NEEDED_PREFIXES: [&str; 4] = ["bootstrap.", "security.protocol", "sasl.", "ssl."];
 
 const MECHANISMS: [SaslMechanism; 4] = [
@@ -40,7 +41,8 @@ const LOGIN_CLASSES: [&str; 4] = [
     "sasl.oauthbearer.jwt.retriever.class",
 ];
 
-/// Classes whose work Tanist does itself, without their packages.
+/// Java login classes that an import accepts, because Tanist does their work itself. The names are
+/// without their packages.
 const KNOWN_LOGIN_CLASSES: [&str; 7] = [
     "OAuthBearerLoginCallbackHandler",
     "OAuthBearerSaslClientCallbackHandler",
@@ -51,7 +53,7 @@ const KNOWN_LOGIN_CLASSES: [&str; 7] = [
     "FileJwtRetriever",
 ];
 
-/// What the properties can refer to.
+/// Access to the files and environment variables that the properties can refer to.
 pub struct Sources<'a> {
     /// Returns the content of a file, or why it cannot be read.
     pub file: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
@@ -66,15 +68,16 @@ pub struct Imported {
     pub files: Vec<NewFile>,
     /// Names of properties that Tanist does not need.
     pub ignored: Vec<String>,
-    /// What the reader has to do, as full sentences.
+    /// The steps that the person must still do by hand, as full sentences.
     pub to_do: Vec<String>,
 }
 
-/// A file that the settings name. Only its owner may read it.
+/// A file, such as a key or a password, that must be written because the imported settings name it.
+/// Only its owner may read it.
 pub struct NewFile {
     pub path: PathBuf,
     pub content: String,
-    /// What it contains, without secrets.
+    /// Describes the content of the file, without secrets.
     pub description: String,
 }
 
@@ -82,7 +85,7 @@ pub struct NewFile {
 #[derive(Debug, thiserror::Error)]
 #[error("{}", problems.join("\n  "))]
 pub struct ImportError {
-    /// Each with its cause and what to do.
+    /// Each problem names its cause and says what to do.
     pub problems: Vec<String>,
 }
 
@@ -334,7 +337,7 @@ impl<'a> Import<'a> {
         (security.tls_cert, security.tls_key) = self.accept(own_certificate).flatten().unzip();
 
         let check = "ssl.endpoint.identification.algorithm";
-        // Java turns the check off with an empty value, and librdkafka with "none".
+        // Java turns hostname verification off with an empty value, and librdkafka with "none".
         let is_off = self
             .values
             .get(check)
@@ -426,8 +429,8 @@ impl<'a> Import<'a> {
         )))
     }
 
-    /// Returns the certificates and keys in the first of these properties that is set, and where
-    /// they were.
+    /// Returns the certificates and keys from the first property in `keys` that is set, together
+    /// with their origin for error messages.
     fn blocks(
         &mut self,
         keys: &[&str],
@@ -592,8 +595,8 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Returns a SASL option. As in Kafka, properties of their own take precedence over
-    /// `sasl.jaas.config`.
+    /// Returns a SASL option from the first property in `keys` that is set, or else from the login
+    /// module in `sasl.jaas.config`. Kafka uses the same order.
     fn sasl_option(&mut self, module: &LoginOptions, name: &str, keys: &[&str]) -> Option<String> {
         self.first(keys)
             .map(|(_, value)| value)

@@ -36,7 +36,8 @@ const FIRST: [&str; 5] = [
     "act.mode",
 ];
 
-/// The other settings by the beginning of their names, in the order of their importance.
+/// The headings under which the remaining settings are printed, the most important first. Each has
+/// the name prefixes of its settings.
 const PARTS: [(&str, &[&str]); 8] = [
     (
         "How Tanist connects to Kafka",

@@ -13,7 +13,8 @@ use tanist_model::kafka::authentication::SaslMechanism;
 use super::host_port::HostPort;
 use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, LlmSection, Settings};
 
-/// Returns the name of a setting for each broken rule, and what to do.
+/// Checks the rules between settings. For each broken rule, returns the name of a setting and how
+/// to correct it.
 pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let Settings {
         node,
@@ -30,7 +31,8 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let is_single = settings.is_single_node();
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
 
-    // The web page may have no certificate, because an SSH tunnel can lead to it.
+    // `api.public_url` may use plain HTTP, because people can reach the web page through an SSH
+    // tunnel.
     let public_url_problem = api
         .public_url
         .as_deref()
@@ -130,8 +132,8 @@ fn llm_connection_rules(llm: &LlmSection) -> Vec<(String, &'static str)> {
 fn alert_rules(alerts: &AlertsSection) -> Vec<(String, &'static str)> {
     let pagerduty_url_problem = url_problem(&alerts.pagerduty_url);
 
-    // Alertmanager often has no certificate. Alerts are no secrets, but the value of the header
-    // "Authorization" is.
+    // Alertmanager often has no certificate, and alerts are no secrets. So require HTTPS only if
+    // Tanist sends the header "Authorization", whose value is a secret.
     let needs_https = alerts.alertmanager_authorization_file.is_some();
     let mut alertmanager_problems = alerts
         .alertmanager_urls
@@ -264,8 +266,8 @@ fn count_files(files: [&Option<PathBuf>; 3]) -> usize {
 
 const PLAIN_HTTP: &str = "http is only allowed on this machine: use https";
 
-/// Checks the URL of a server. The reason does not contain the URL, because it may contain a
-/// password.
+/// Returns what is wrong with the URL of a server, if anything. The text does not quote the URL,
+/// which may contain a password.
 fn url_problem(url: &str) -> Option<&'static str> {
     let url: Uri = url.parse().unwrap_or_default();
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);

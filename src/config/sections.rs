@@ -85,8 +85,8 @@ impl SecurityProtocol {
     }
 }
 
-/// What an identity provider knows about a person, and what Tanist uses as the name (OpenID Connect
-/// Core 1.0, section 5.1).
+/// The claim in an identity provider's token that Tanist uses as the name of a person (OpenID
+/// Connect Core 1.0, section 5.1).
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display,
 )]
@@ -134,8 +134,8 @@ impl Settings {
         self.peers.iter().filter(|peer| peer.id != self.node.id)
     }
 
-    /// Returns where people reach the other nodes from other machines, if they can. All nodes have
-    /// the same HTTP port.
+    /// Returns the HTTP addresses of the nodes on other hosts, assuming that all nodes use the same
+    /// HTTP port. Returns none unless this node's port uses TLS and is open to other machines.
     pub fn other_nodes(&self) -> impl Iterator<Item = (NodeId, HostPort)> {
         let is_open = self.http.tls && !self.http.listen.ip().is_loopback();
         let own = self
@@ -327,7 +327,8 @@ settings! {
         ignored_groups: BTreeSet<String>, default BTreeSet::from(["console-consumer-*".to_owned()]);
         /// Addresses of all instances of Prometheus Alertmanager, which gets all alerts. Do not use
         /// a load balancer.
-        // Alertmanager's instances agree on who has been told, but not on which alerts exist.
+        // Each instance needs every alert: Alertmanager's instances share which notifications they
+        // have sent, but not the alerts themselves.
         alertmanager_urls as "alertmanager.urls": BTreeSet<String>, default BTreeSet::new();
         /// File that contains the value of the header "Authorization" for Alertmanager, such as
         /// "Bearer abc".

@@ -268,7 +268,7 @@ fn unreadable_files_are_reported_with_their_location() {
 fn variables_override_the_file() {
     let variables = variables(&[
         ("TANIST__ACT__MODE", "auto"),
-        // A missing underscore does no harm.
+        // A single underscore after `TANIST` works too.
         ("TANIST_NODE__ID", "3"),
         ("TANIST__NODE__SHARES_HOST_WITH", "[1, 2]"),
         ("TANIST__NODE__CLUSTER", "4L6g3nShT-eMCtK--X86sw"),

@@ -20,7 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// manages to read.
 const GROUPS: [(&str, [u64; 2]); 2] = [("billing", [100, 100]), ("reports", [100, 20])];
 
-/// Starts a task that ends when the result is dropped.
+/// Starts a task that invents reports about the consumer groups. It ends when the returned receiver
+/// is dropped.
 pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> GroupReports {
     let (reports, reported) = watch::channel(None);
     tokio::spawn(async move {
@@ -48,8 +49,12 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
     reported
 }
 
-/// `ends` are the highest log end offsets so far. The last reading of a new leader can be older
-/// than that of the leader before it, and a commit that followed it would look like a reset.
+/// Invents a reading of the consumer groups, with committed offsets that follow the log end
+/// offsets.
+///
+/// `ends` keeps the highest log end offset of each partition so far. After an election, the last
+/// known offset of the new leader can be lower than that of the old one. A committed offset that
+/// moved back with it would look like an offset reset.
 fn reading(
     TopicMetrics {
         metadata,

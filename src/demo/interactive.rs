@@ -29,8 +29,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(10);
 /// would stop responding.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 
-/// After somebody has opened the page, the first broker dies, so that they see what Tanist does
-/// before they touch anything.
+/// This long after somebody has opened the page, the demo kills the first broker. Visitors then see
+/// a failover before they click anything.
 const EXAMPLE_AFTER: Duration = Duration::from_secs(2);
 
 /// How often the page gets the state of the simulation.
@@ -38,8 +38,8 @@ const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
 const QUEUED_COMMANDS_MAX: usize = 16;
 
-/// Runs until `q`, Ctrl+C or a violated invariant. Without a terminal, the end of the input does
-/// not end it.
+/// Runs the demo until a person types `q` or Ctrl+C, or an invariant is violated. If standard input
+/// is not a terminal, the demo goes on after the end of the input.
 pub(super) async fn run(
     show: &DemoArguments,
     demo: &mut Demo,
@@ -108,8 +108,8 @@ pub(super) async fn run(
     out.write_line(&demo.summary())
 }
 
-/// Returns the command that brings all pages to another machine. They link to each other, so the
-/// ports must be the same there.
+/// Returns the `ssh` command that forwards the pages of the demo and of its nodes to another
+/// machine. The pages link to each other, so each keeps its port number.
 fn ssh_command(page: SocketAddr, nodes: &SimulatedNodes) -> String {
     let of_nodes = nodes.pages().into_iter().map(|(_, address)| address);
     let forwards: Vec<String> = [page]

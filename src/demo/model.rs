@@ -85,7 +85,8 @@ fn address_and_key(
     let url_of_key = environment_url.unwrap_or(OPENAI_URL);
     let url = option_url.unwrap_or(url_of_key);
 
-    // Many people have their key in every shell. Trying another server must not reveal it.
+    // Send `OPENAI_API_KEY` only to the server that it belongs to. Many people set it in every
+    // shell, and trying another server must not reveal it.
     if url.trim_end_matches('/') != url_of_key.trim_end_matches('/') {
         return Ok((url.to_owned(), None));
     }
@@ -101,7 +102,7 @@ fn introduction(name: &str, url: &str) -> anyhow::Result<Vec<String>> {
              --llm-url or OPENAI_BASE_URL",
         )?;
 
-    // The rest of the address can contain a secret.
+    // Show only the host, because the rest of the URL can contain a secret.
     let server = url.host_str().unwrap_or_default();
     let mut lines = vec![format!(
         "The model {name} at {server} gets the facts, and these house rules:"

@@ -59,7 +59,8 @@ pub(super) struct SimulatedNodes {
     audit: AuditStore,
     head: ChainHead,
     heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
-    /// The requests that a controller has, with their tickets.
+    /// The requests that a simulated controller has not answered yet, each with the ticket number
+    /// by which its answer is fetched.
     unanswered: Vec<(u64, oneshot::Sender<OperatorResponse>)>,
     model: Option<Arc<LanguageModel>>,
     /// The questions that the model is answering.
@@ -73,7 +74,7 @@ struct SharedByNodes {
     folder: PathBuf,
     audit: AuditStore,
     heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
-    /// Those of the web pages.
+    /// The address of each node's web page.
     addresses: BTreeMap<NodeId, SocketAddr>,
     model: Option<Arc<LanguageModel>>,
 }
@@ -92,7 +93,8 @@ struct SimulatedNode {
 
 impl Drop for SimulatedNode {
     fn drop(&mut self) {
-        // Otherwise, it could create the deleted folder again.
+        // Stop recording events. Otherwise, the task could create the temporary folder again after
+        // its deletion.
         self.recording.abort();
     }
 }
@@ -199,7 +201,8 @@ impl SimulatedNodes {
                 driver::publish(&node.changed_settings, settings);
             }
             while let Ok(PendingRequest { request, reply }) = node.questions.try_recv() {
-                // Dropping `reply` says that there is no answer.
+                // If the simulation does not take the request, `reply` is dropped. That tells the
+                // sender that no answer will come.
                 self.unanswered
                     .extend(demo.request(*id, request).map(|ticket| (ticket, reply)));
             }
@@ -207,7 +210,7 @@ impl SimulatedNodes {
 
         for (ticket, reply) in std::mem::take(&mut self.unanswered) {
             match demo.take_answer(ticket) {
-                // The person may have gone.
+                // Sending fails if the person no longer waits for the answer.
                 Some(answer) => drop(reply.send(answer)),
                 None if reply.is_closed() => {}
                 None => self.unanswered.push((ticket, reply)),

@@ -30,7 +30,7 @@ use tanist_text::render::formatting::join_and;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Visitors see what happens for so long.
+/// The time scale of the bars that show how long writes stop. It has five columns of 2 s.
 const SCALE: Scale = Scale {
     step: Duration::from_secs(2),
 };
@@ -79,7 +79,8 @@ const FAULTS: [FaultText; 4] = [
 #[derive(Clone)]
 pub(super) struct DemoPage {
     pub view: watch::Receiver<Arc<DemoView>>,
-    /// What visitors do, as commands of the terminal.
+    /// Sends each action of a visitor to the simulation, as the command that one would type in the
+    /// terminal.
     pub commands: mpsc::Sender<String>,
     /// Tells the simulation that somebody has opened the page.
     pub opened: Arc<watch::Sender<bool>>,
@@ -205,7 +206,7 @@ impl DemoPage {
         ]
     }
 
-    /// What the visitor's language model says about the last failover, or how to get that.
+    /// Shows the language model's review of the last failover, or explains how to get one.
     fn review(&self, view: &DemoView) -> Markup {
         let plan = view.story.as_ref().and_then(|story| story.plan.as_ref());
         html! { section.part id="review" {
@@ -279,8 +280,9 @@ fn title(view: &DemoView) -> Markup {
     html! { title { (headline.trim_end_matches('.')) " | Tanist demo" } }
 }
 
-/// Returns a sentence to append if this fault leaves requests without a response. The demo measures
-/// at the brokers, so its times are then true only for new clients.
+/// Returns a note about running producers if this fault leaves requests without a response, or else
+/// an empty string. Such producers wait for their own timeout. The demo measures at the brokers, so
+/// its times are then true only for new clients.
 fn running_clients(fault: &str) -> String {
     if !matches!(fault, "hang" | "disk-stall") {
         return String::new();
@@ -454,7 +456,8 @@ fn race(view: &DemoView) -> Markup {
     }
 }
 
-/// Returns when Tanist had done what it could, if partitions then needed a repair.
+/// If the failure left partitions that no new leader could help, returns the time at which Tanist's
+/// failover ended. From then on, these partitions waited for a repair.
 fn wait_for_repair(view: &DemoView) -> Option<Duration> {
     let story = view.story.as_ref()?;
     if story.report.broker != view.race.as_ref()?.broker || story.report.cost?.beyond_help == 0 {
@@ -709,7 +712,8 @@ fn results(view: &DemoView) -> Markup {
         Some(WritePause::None) => html! { "not at all" },
         Some(WritePause::Ongoing(_)) => html! { "still waiting" },
         Some(pause @ WritePause::Over(..)) => html! { (time_text(*pause)) },
-        // Kafka would have noticed these faults later.
+        // The repair came before Kafka noticed the crash or hang. Without the repair, the pause
+        // would have been longer.
         Some(pause @ WritePause::UntilRepaired(..)) if matches!(name, "kill" | "hang") => {
             html! { "more than " (time_text(*pause)) }
         }

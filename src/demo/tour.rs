@@ -36,32 +36,37 @@ const FAILURE: TextStyle = AnsiColor::Red.on_default().bold();
 const RESPONSE: TextStyle = AnsiColor::Cyan.on_default().bold();
 const RESULT: TextStyle = AnsiColor::Green.on_default().bold();
 
-/// How far the simulation runs before the nodes get its new audit records.
+/// The demo advances the simulation in steps of this length. The nodes get the new audit records
+/// between steps.
 const STEP: Duration = Duration::from_millis(100);
 
-/// Simulated time in which a small failover and its outage are recorded.
+/// How long the simulation runs after the broker is killed. In a small cluster, the audit log has
+/// the failover and its outage by then.
 const RECORDED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Tanist asks the model a few seconds after a failover. After this simulated time without an open
 /// question or a recorded review, something is wrong.
 const REVIEW_IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// Stands in place of the review.
+/// The text that the demo prints instead of a review if no language model is set up.
 const WITHOUT_MODEL: &str = "\
 No model is set up. It would be asked whether this failover was right and kept your house rules.
 To ask one, set OPENAI_API_KEY and add --llm-model NAME. For your own server, add --llm-url URL.";
 
-/// Kafka alone needs about 9 s. After this simulated time, something is wrong.
+/// The longest simulated time that the demo waits for a failover or for writes to work again. Kafka
+/// alone needs about 9 s, so a longer wait means a bug.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
-/// Records per second for each partition. A follower can only fall far behind records with
-/// `acks=1`, because all other writes wait for it.
+/// How many records with `acks=1` each partition gets per second. The demo needs them to let a
+/// follower fall far behind, because writes with `acks=all` would wait for the follower.
 pub(super) const ACKS_ONE_PER_S: u32 = 500;
 
-/// Too short for Tanist to take the follower out of the ISR.
+/// How long the follower stops fetching before the leader is killed. This is too short for Tanist
+/// to take it out of the ISR.
 const FALLS_BEHIND_FOR: Duration = Duration::from_secs(2);
 
-/// With more partitions, the follower's time to catch up would hide the time of the failover.
+/// The demo shows a lagging follower only up to this many partitions. With more, the follower's
+/// time to catch up would hide the time of the failover.
 const LAGGING_PARTITIONS_MAX: u32 = 12;
 
 /// Returns whether a follower falls behind before the leader is killed.
@@ -139,7 +144,8 @@ fn crash(show: &DemoArguments, demo: &mut Demo) -> String {
 
     demo.execute("kill b1");
     demo.advance(RECORDED_WITHIN);
-    // Thousands of partitions take longer. The caller reports a failover that never ends.
+    // With thousands of partitions, the failover takes longer, so wait for it. If it never ends,
+    // the caller reports that.
     advance_until(demo, |view| {
         let story = view.story.as_ref();
         story.is_some_and(|story| !story.stages.is_empty())
@@ -163,7 +169,8 @@ fn vote(story: &IncidentStory) -> String {
 fn review_text(review: &Review) -> String {
     let mut lines = render::review_lines(review);
 
-    // The reasons for a failure name the settings of a node.
+    // The error of a failed review names settings of a node. The demo has options instead, so point
+    // to those.
     if review.failure().is_some() {
         lines.push(
             "The demo has no settings file. Check its --llm-* options, OPENAI_API_KEY and \
@@ -220,7 +227,8 @@ fn save(export: &str, why: &str) -> anyhow::Result<String> {
 }
 
 fn result(show: &DemoArguments, demo: &mut Demo) -> anyhow::Result<String> {
-    // Kafka alone loses its records only when it elects.
+    // Wait until writes work again in both clusters. The cluster without Tanist loses records only
+    // when Kafka elects a new leader, so its losses are not known earlier.
     let are_writes_back = advance_until(demo, |view| {
         let pauses = view.race.as_ref().map(|race| race.pauses);
         matches!(pauses, Some([WritePause::Over(..), WritePause::Over(..)]))

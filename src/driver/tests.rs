@@ -17,7 +17,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::plan::Step;
 use tanist_model::failover::review::{Review, ReviewBrief};
 
-/// Has no events, and panics if it is asked to do something.
+/// A port that has no events, and panics if it is asked to do something.
 struct Broken;
 
 impl Probe for Broken {
@@ -48,7 +48,7 @@ impl Reviewer for Broken {
     }
 }
 
-/// Has these events.
+/// A `Consensus` port that returns the given events.
 struct Events(Vec<ConsensusEvent>);
 
 impl Consensus for Events {
@@ -68,7 +68,8 @@ impl Consensus for Events {
     }
 }
 
-/// Runs a node after an effect, until it stops.
+/// Runs the event loop with an optional first effect and the given events, and returns why it
+/// stopped.
 async fn stop_reason(effect: Option<Effect>, events: Vec<ConsensusEvent>) -> StopReason {
     let options = ControllerOptions {
         me: NodeId(1),
@@ -158,7 +159,8 @@ async fn large_record_is_decoded_on_another_thread() {
         })
         .collect();
 
-    // The node stops at this event, which has to wait for the record.
+    // This last event stops the event loop, but only after the loop has handled the large record
+    // before it.
     events.push(ConsensusEvent::Faulted("done".to_owned()));
     events.reverse();
     let started_at = cpu_time();

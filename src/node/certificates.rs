@@ -63,7 +63,8 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
         return read_authority(&certificate, &private);
     }
 
-    // Running nodes would refuse every certificate of a new authority.
+    // If the folder has certificates but no key of the authority, do not create a new authority.
+    // Running nodes would refuse every certificate that it signs.
     let first_node = folder.join(format!("{}.crt", certificate_name(NodeId(1))));
     anyhow::ensure!(
         !certificate.exists() && !first_node.exists(),
@@ -85,7 +86,8 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
     Ok(Issuer::new(params, key))
 }
 
-/// Reads the authority that has this key. During a change of the authority, the file lists two.
+/// Reads the certificate authority whose key is in `private`. While the authority is being
+/// replaced, the file `certificate` lists both the old and the new one.
 fn read_authority(certificate: &Path, private: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let read = |file: &Path| {
         fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
@@ -132,8 +134,8 @@ fn limit(params: &mut CertificateParams, today: Date, years: i16) -> anyhow::Res
     Ok(())
 }
 
-/// Only the owner may read the file, because some are keys. A renewed file replaces the old one at
-/// once.
+/// Writes a certificate or a key, so that only the owner may read it. An existing file is replaced
+/// atomically.
 pub(crate) fn write(file: &Path, text: &str) -> anyhow::Result<()> {
     let new = file.with_extension("new");
     let written = OpenOptions::new()

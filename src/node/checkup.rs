@@ -33,14 +33,15 @@ pub(crate) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 const WEB_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For all questions together.
+/// The time limit for a whole checkup by a running node, with all its requests to Kafka.
 const NODE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Any valid name of a topic or group that does not exist. ACLs for a prefix hardly ever match it.
 pub(crate) const UNUSED_NAME: &str = "--no-such-name--";
 
-/// Returns what a running node can do on its cluster, or `None` if Kafka does not respond soon.
-/// People wait for it, and need the rest of the answer most if Kafka is in trouble.
+/// Returns what a running node can do on its cluster, or `None` if Kafka does not respond soon. The
+/// time limit is short, because the checkup is only one part of an answer, and people need the
+/// other parts most when Kafka is in trouble.
 pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) -> Option<Checkup> {
     let checkup = async {
         let (connection, cluster) = connect(kafka).await.ok()?;
@@ -58,8 +59,8 @@ pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) 
         .ok()?
 }
 
-/// Asks one broker. The caller adds what needs all of them: `hidden_partitions`,
-/// `unusable_brokers` and `broker_timeouts`.
+/// Runs the checks that need only one broker. The caller fills in the fields that need all brokers:
+/// `hidden_partitions`, `unusable_brokers` and `broker_timeouts`.
 pub(crate) async fn check(
     kafka: &KafkaAccess,
     connection: &Connection,
@@ -98,8 +99,9 @@ pub(crate) async fn check(
         not_allowed => not_allowed,
     };
     let remove_from_isr = match &move_leadership {
-        // That request names each partition several times, which is not documented, so a Kafka
-        // release or a managed service may refuse it.
+        // To remove a broker from an ISR, Tanist sends a reassignment request that names each
+        // partition several times. That use is not documented, so try whether this Kafka release or
+        // managed service accepts it.
         Access::Allowed => try_change(kafka, HarmlessChange::Reassignments(2)).await,
         not_allowed => not_allowed.clone(),
     };
@@ -202,7 +204,7 @@ fn cluster_size(metadata: &MetadataView) -> ClusterSize {
     }
 }
 
-/// Returns the partitions of the broker that has the most replicas.
+/// Returns the highest number of replicas that any one broker has.
 fn partitions_per_broker(metadata: &MetadataView) -> u64 {
     let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
     let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
@@ -245,8 +247,9 @@ impl From<ConnectError> for CommandError {
     }
 }
 
-/// Like [`try_connect`], for a command. It also looks for a web server at the address, which a node
-/// must not do again and again to a broker that hangs.
+/// Like [`try_connect`], but if no broker responds, also checks whether the first address belongs
+/// to a web server. A loop in a running node must not use this, because it would keep sending HTTP
+/// requests to a broker that hangs.
 pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView)> {
     let mut error = match try_connect(kafka).await {
         Ok(connected) => return Ok(connected),
@@ -265,8 +268,9 @@ pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, 
     Err(CommandError::from(error).into())
 }
 
-/// Many web servers do not respond to a Kafka request at all, because they wait for the end of a
-/// line. A broker takes an HTTP request for one that is too large, and closes the connection.
+/// Sends an HTTP request to find out whether a web server listens at this address. A Kafka request
+/// cannot tell: many web servers do not respond to it, because they wait for the end of a line. A
+/// broker reads the HTTP request as a Kafka request that is too large, and closes the connection.
 async fn is_web_server(endpoint: &Endpoint) -> bool {
     const HTTP: &[u8; 5] = b"HTTP/";
     let beginning = async {
@@ -281,8 +285,8 @@ async fn is_web_server(endpoint: &Endpoint) -> bool {
     matches!(response, Ok(Ok(beginning)) if beginning == *HTTP)
 }
 
-/// Connects to a broker at the address that Kafka itself tells clients. Clients use only these, so
-/// a wrong one must show here.
+/// Connects to a broker at its advertised address. Clients use only advertised addresses after
+/// bootstrapping, so this check must fail if they are wrong.
 pub(crate) async fn try_connect(
     kafka: &KafkaAccess,
 ) -> Result<(Connection, ClusterView), ConnectError> {
@@ -306,7 +310,7 @@ pub(crate) async fn try_connect(
     }
 
     Err(ConnectError::Unreachable(match most_telling {
-        // These errors say themselves what to do.
+        // The messages of these errors already say what to do.
         Some(error @ (WireError::AuthenticationFailed { .. } | WireError::ClosedEarly { .. })) => {
             error.to_string()
         }
@@ -345,7 +349,8 @@ async fn connect_as_advertised(
         Err(error) => error,
     };
 
-    // That broker may only have died a moment ago.
+    // The first broker may have died a moment ago. Try the other advertised addresses before
+    // reporting a wrong address.
     let mut opened: FuturesUnordered<_> = others
         .iter()
         .map(|address| Connection::open(address, &kafka.connect))
@@ -382,8 +387,8 @@ async fn connect_as_advertised(
     })
 }
 
-/// Returns the error that helps more. A broker that is down says nothing about authentication, but
-/// another one may.
+/// Returns the more helpful of two brokers' connection errors. An unreachable broker says nothing
+/// about authentication, so the other error is preferred.
 fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
     if matches!(error, WireError::Unreachable { .. }) {
         previous.unwrap_or(error)
@@ -429,7 +434,8 @@ async fn check_topics(
     metadata: &MetadataView,
 ) -> TopicAccess {
     let Some(topic) = metadata.topics.first() else {
-        // A user without permissions sees an empty cluster, and so does everybody on a new one.
+        // A user without permissions sees no topics, but so does every user of a new cluster. So
+        // the result is unknown.
         let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
         return TopicAccess::all(&Access::NoResponse(empty));
     };
@@ -485,8 +491,8 @@ async fn check_topics(
     }
 }
 
-/// Returns whether the cluster offers the requests of a change, and the user has the permission for
-/// them. Never tries.
+/// Returns whether the brokers support the Kafka requests that `ability` needs, and whether the
+/// user has the permission for them. It does not send these requests.
 fn change_access(
     ability: Ability,
     connection: &Connection,
@@ -511,8 +517,9 @@ fn change_access(
     permission_access(allowed, operation)
 }
 
-/// Finds out whether a user with the permission to move leadership can do so. The guard holds every
-/// plan back while `DescribeQuorum` fails, and an election begins with a reassignment.
+/// Finds out whether a user with the permission to move leadership can really do so. Besides
+/// elections, this needs `DescribeQuorum`, without which the guard holds every plan back, and
+/// reassignments, because Tanist sends one before an election.
 async fn check_moves(kafka: &KafkaAccess, quorum: &Access, access_mode: AccessMode) -> Access {
     match quorum {
         Access::Allowed if access_mode == AccessMode::ReadWrite => {
@@ -588,7 +595,8 @@ async fn send_change(
     }
 }
 
-/// Kafka accepts a request if it reports `count` times that the partition does not exist.
+/// Evaluates the response to a test request for a partition that does not exist. Kafka has accepted
+/// the request if it reports `count` times that the partition is unknown.
 fn unknown_partition_access(outcomes: &[PartitionOutcome], count: usize) -> Access {
     let expected = Some(ResponseError::UnknownTopicOrPartition);
     match outcomes.iter().find(|outcome| outcome.error != expected) {
@@ -610,8 +618,8 @@ fn permission_access(allowed: Result<&Allowed, &WireError>, operation: Operation
     }
 }
 
-/// Corrects a denial if Kafka says that the user has the permission. The service then denies the
-/// request for its own reasons, and no ACL would help.
+/// Turns `MissingPermission` into `Refused` if Kafka also reports that the user has the permission.
+/// The service then denies the request for its own reasons, and no ACL would help.
 fn given_permission(access: Access, permission: &Access) -> Access {
     if access == Access::MissingPermission && *permission == Access::Allowed {
         Access::Refused("it denies the request although this user has the permission".to_owned())

@@ -37,8 +37,8 @@ impl TemporaryFolder {
 
 impl Drop for TemporaryFolder {
     fn drop(&mut self) {
-        // The folder may never have been created. After other errors, the system deletes temporary
-        // files later.
+        // Ignore errors. The folder may never have been created, and otherwise the system deletes
+        // temporary files later.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

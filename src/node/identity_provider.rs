@@ -24,10 +24,12 @@ use tanist_platform::http_client::http_client;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// New keys of the provider apply after this time, and it is asked again after an error.
+/// How long the provider's addresses and keys, or a failure to fetch them, are cached. A new key of
+/// the provider applies after this time.
 const PROVIDER_KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// Strangers must not use the node to overload the provider.
+/// The limit of concurrent sign-ins, so that strangers cannot use the node to overload the identity
+/// provider.
 const SIGN_INS_MAX: usize = 8;
 const CROWDED: &str = "too many people are signing in: try again";
 
@@ -156,7 +158,8 @@ impl OpenIdConnect {
             PersonClaim::PreferredUsername => {
                 claims.preferred_username().map(|name| name.to_string())
             }
-            // Some providers let people enter any address.
+            // Accept only a verified email address, because some providers let people enter any
+            // address.
             PersonClaim::Email if claims.email_verified() != Some(true) => None,
             PersonClaim::Email => claims.email().map(|email| email.to_string()),
             PersonClaim::Sub => Some(claims.subject().to_string()),

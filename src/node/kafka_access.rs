@@ -27,7 +27,8 @@ use tanist_text::render::risk_text;
 
 const AUTHENTICATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Connections stay open for months, so a renewed certificate would not be noticed.
+/// How often the node opens new connections to read the brokers' certificates again. Its normal
+/// connections stay open for months, and would not show a renewed certificate.
 const CERTIFICATE_RECHECK_INTERVAL: Duration = Duration::from_mins(10);
 
 /// An alert with more problems of one kind would be too long to read.
@@ -39,7 +40,7 @@ pub(crate) struct KafkaAccess {
     /// Brokers to contact first.
     pub(crate) brokers: Vec<Endpoint>,
     pub(crate) connect: Options,
-    /// For connections to the other nodes and to people.
+    /// The certificates that this node uses for connections to the other nodes and to people.
     own_certificates: Arc<[OwnCertificate]>,
     trio_files: Option<Arc<TrioFilesCheck>>,
 }
@@ -51,7 +52,8 @@ impl KafkaAccess {
         Self::with_reword(settings, None)
     }
 
-    /// The same for settings that come from no file.
+    /// Like `from_settings`. For settings that do not come from a file, `reword` replaces their
+    /// names in error messages with the names that the person has used.
     pub(crate) fn with_reword(settings: &Settings, reword: Option<Reword>) -> Self {
         let options = security_options(&settings.brokers_security);
         let security = match reword {
@@ -76,7 +78,7 @@ impl KafkaAccess {
 
     /// Returns why this node cannot authenticate, and which certificates are broken or expire soon.
     pub(super) fn authentication_problems(&self) -> AuthenticationProblems {
-        // A report lists only the first certificates, so begin with the most urgent one.
+        // The report lists only a few certificates, so put those that expire soonest first.
         let mut all = self.certificate_expiry();
         all.sort_by_key(|expiry| expiry.wall_ms);
 
@@ -117,7 +119,7 @@ impl KafkaAccess {
         }
     }
 
-    /// Returns when each certificate expires on which this node's connections depend.
+    /// Returns the expiry time of each certificate that this node's connections depend on.
     pub(super) fn certificate_expiry(&self) -> Vec<CertificateExpiry> {
         let mut certificates = self.connect.security.certificate_expiry();
         certificates.extend(
@@ -198,8 +200,8 @@ fn security_options(settings: &ListenerSecurity) -> SecurityOptions {
     }
 }
 
-/// The rules of the settings guarantee that a user and a password file are set if the mechanism
-/// needs them.
+/// Converts the SASL settings into options of the Kafka client. Validation of the settings has
+/// already checked that a user and a password file are set if the mechanism needs them.
 fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOptions {
     let url = settings.oauth_token_url.as_deref().unwrap_or_default();
     let token_file = url
@@ -233,7 +235,8 @@ pub(crate) fn principal(settings: &ListenerSecurity) -> String {
         let pem = std::fs::read(settings.tls_cert.as_ref()?).ok()?;
         let certificate = CertificateDer::from_pem_slice(&pem).ok()?;
         let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).ok()?;
-        // Java names the last part first.
+        // Java lists the parts of a certificate's subject in reverse order, and Kafka's principal
+        // does too.
         let parts = certificate.subject().iter_attributes().map(|part| {
             let kind = oid2abbrev(part.attr_type(), oid_registry()).unwrap_or("OID");
             format!("{kind}={}", part.as_str().unwrap_or_default())
@@ -245,7 +248,7 @@ pub(crate) fn principal(settings: &ListenerSecurity) -> String {
 
     let user = match &settings.sasl_user {
         Some(user) if settings.protocol.uses_sasl() => Some(user.clone()),
-        // Only the token says who it belongs to.
+        // With a token and no user name, only the token names the principal. Show a placeholder.
         None if settings.protocol.uses_sasl() => Some("SUBJECT-OF-THE-TOKEN".to_owned()),
         Some(_) | None if settings.protocol == SecurityProtocol::Ssl => subject(),
         Some(_) | None => None,

@@ -12,8 +12,8 @@ use crate::ports::Reviewer as _;
 use tanist_model::failover::review::{NoReview, ReviewBrief};
 use tanist_text::render::failure_text;
 
-/// How long the check may take, and when it is repeated if it fails. The server may start after
-/// this node.
+/// The timeout of one check of the language model, and the pause before a failed check is repeated.
+/// The model's server may start later than this node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the model that the settings name, if any.

@@ -1,4 +1,5 @@
-//! Chooses what the trio records and compares of a node's settings file, apart from the policy.
+//! Selects the settings, apart from the policy, that the trio records in the audit log and compares
+//! between its nodes.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +11,12 @@ use crate::config::Settings;
 use tanist_model::basics::ids::Digest;
 use tanist_model::settings::node::{ComparedSetting, NodeSettings};
 
-/// The roles travel in the reports that carry a node's votes, and those must stay small.
+/// The limit of roles that a node lists. The list is sent in the same reports as the node's votes,
+/// and those reports must stay small.
 const LISTED_ROLES_MAX: usize = 200;
 
-/// Leaves out the paths of files, which may differ between machines.
+/// Returns the settings that the nodes compare. Leaves out the paths of files, which may differ
+/// between machines.
 pub(super) fn node_settings(settings: &Settings) -> NodeSettings {
     let roles = &settings.api.roles;
     let command = &settings.isolate.command;

@@ -19,8 +19,8 @@ pub(crate) fn trio_files(settings: &Settings) -> TlsFiles {
     }
 }
 
-/// The files in `node.tls`, and what is wrong with them. Open connections do not need the files, so
-/// broken ones would show only at the next restart.
+/// Checks the certificate files in `node.tls`, and keeps the last problem. Open connections do not
+/// read the files again, so without this check a broken file would show only at the next restart.
 #[derive(Debug)]
 pub(super) struct TrioFilesCheck {
     files: TlsFiles,
@@ -45,7 +45,7 @@ impl TrioFilesCheck {
 
     pub(super) fn reread(&self) {
         let problem = match self.files.check(self.node) {
-            // The expiry has an alert of its own.
+            // An expired certificate is not reported here, because it has an alert of its own.
             Ok(()) | Err(TlsError::Expired(_)) => None,
             Err(error) => Some(format!("{:#}.", anyhow::Error::new(error))),
         };
@@ -57,7 +57,7 @@ impl TrioFilesCheck {
 #[derive(Debug)]
 pub(super) struct OwnCertificate {
     file: PathBuf,
-    /// `None` for an authority.
+    /// The file with the private key. `None` for the certificate of an authority.
     key: Option<PathBuf>,
     expiry: Mutex<Option<CertificateExpiry>>,
 }
@@ -87,8 +87,8 @@ impl OwnCertificate {
         lock(&self.expiry).clone()
     }
 
-    /// Reads the file again. If the node cannot use it, the old certificate stays in use, so its
-    /// expiry still counts.
+    /// Reads the file again and updates the expiry time. If the node cannot use the new file, it
+    /// keeps using the old certificate, so the old expiry time is kept.
     pub(super) fn reread(&self) {
         let found = certificate_file_expiry(&self.file);
         if found.is_none() || found == self.expiry() {

@@ -22,7 +22,7 @@ impl<T: Clone> Recent<T> {
     }
 
     pub(super) fn has_expired(&self) -> bool {
-        // While somebody waits for the answer, it is locked.
+        // The lock is held while a new answer is being computed. Such an entry has not expired.
         self.last
             .try_lock()
             .is_ok_and(|last| last.as_ref().is_none_or(|(at, _)| !self.is_valid(*at)))

@@ -27,7 +27,7 @@ pub(super) const SESSION_COOKIE: &str = "tanist-session";
 /// After this time, people sign in again.
 pub(super) const SESSION_LASTS: Duration = Duration::from_secs(12 * 3600);
 
-/// If a person signs in more often, the oldest session ends.
+/// A person can have this many sessions. A further sign-in ends the oldest one.
 const SESSIONS_PER_PERSON_MAX: usize = 16;
 
 /// The person who sent a request.
@@ -47,7 +47,7 @@ impl PartialEq for Visitor {
 }
 
 impl Visitor {
-    /// Returns a visitor without a connection.
+    /// Returns a visitor that is not tied to a connection, and so has no login details.
     pub fn new(person: Person, role: UserRole) -> Self {
         Self {
             person,
@@ -95,8 +95,8 @@ impl Visitor {
     }
 }
 
-/// Where people sign in with the account of their company (OpenID Connect). Each error says what to
-/// correct.
+/// An OpenID Connect provider, where people sign in with their company account. Each error says
+/// what to correct.
 pub trait IdentityProvider: std::fmt::Debug + Send + Sync {
     /// Prepares a sign-in. Afterwards, the provider sends the person to the address `back_to`.
     fn begin(&self, back_to: String) -> BoxFuture<'_, anyhow::Result<SignIn>>;
@@ -118,7 +118,8 @@ pub struct SignIn {
     pub secrets: SignInSecrets,
 }
 
-/// Proves that the same browser begins and finishes. It keeps them meanwhile.
+/// Random values that prove that the browser which finishes a sign-in also began it. The browser
+/// keeps them in a cookie meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignInSecrets {
     pub state: String,
@@ -130,8 +131,9 @@ pub struct SignInSecrets {
 /// The people who have signed in on the web page of this node, the latest last.
 pub type Sessions = Arc<Mutex<Vec<Session>>>;
 
-/// Browsers send cookies to all ports of a machine. So the cookie is not the person's token, and
-/// ends.
+/// A person's session on the web page. Browsers send cookies to all ports of a host, where other
+/// programs can read them. So the cookie holds a random value that expires, and not the person's
+/// token.
 #[derive(Debug)]
 pub struct Session {
     /// The digest of the cookie.
@@ -140,7 +142,8 @@ pub struct Session {
     kind: LoginKind,
     /// Finishes when the session ends.
     timer: AbortOnDropHandle<()>,
-    /// What an admin had last changed about the person. Any other change ends the session.
+    /// The last changes of the person's role and token when the session began. A further change
+    /// ends the session.
     changes: Vec<ChangeId>,
 }
 
@@ -148,12 +151,13 @@ pub struct Session {
 #[derive(Debug, Clone)]
 pub struct Access {
     pub people: People,
-    /// The visitor for local requests of unknown people, who may be excluded.
+    /// The visitor that stands for anonymous requests from this machine. Its role is `Excluded` if
+    /// they may not read.
     pub local: Visitor,
     pub provider: Option<Arc<dyn IdentityProvider>>,
     pub sessions: Sessions,
-    /// The token that `tanist watch` prints at its start. It lets people read, also from other
-    /// machines without TLS, because in a container all visitors seem to come from there.
+    /// The token that `tanist watch` prints at its start. It lets people read, even from other
+    /// machines without TLS, because in a container all visitors seem to come from another machine.
     pub start_token: Option<StartToken>,
 }
 
@@ -168,13 +172,13 @@ impl StartToken {
     }
 }
 
-/// Why a request is refused before anybody reads it.
+/// Why an HTTP request is refused before it reaches its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Denied {
-    /// It comes from another machine, without a token or a certificate.
+    /// The request comes from another machine, without a token or a certificate.
     Anonymous,
     WrongToken,
-    /// It comes from another machine without TLS, so anybody could read the token.
+    /// The request comes from another machine without TLS, so anybody could read its token.
     PlainText,
 }
 
@@ -238,8 +242,8 @@ impl Access {
             .and_then(|person| self.visitor_named(person))
             .map(|visitor| (visitor, LoginKind::Certificate));
 
-        // A web site could let its own name point to this machine, and then read the page in its
-        // visitors' browsers.
+        // Check the `Host` header against DNS rebinding: a web site could let its own name resolve
+        // to this machine, and then read the page in its visitors' browsers.
         let host = headers
             .get(HOST)
             .and_then(|host| host.to_str().ok())
@@ -256,15 +260,16 @@ impl Access {
         with_certificate.or_else(here).ok_or(Denied::Anonymous)
     }
 
-    /// Returns whether this client may send a token. Usually, it must be encrypted, or stay within
-    /// this machine.
+    /// Returns whether this client may send a token. The connection must be encrypted or come from
+    /// this machine, unless the node has a start token (`tanist watch`).
     pub(super) fn accepts_tokens_from(&self, client: &Client) -> bool {
         client.is_encrypted
             || client.address.ip().to_canonical().is_loopback()
             || self.start_token.is_some()
     }
 
-    /// Returns whether the visitor has signed in. Otherwise, it only is on this machine.
+    /// Returns whether the visitor has signed in, as opposed to an anonymous visitor on this
+    /// machine.
     pub(super) fn has_signed_in(&self, visitor: &Visitor) -> bool {
         *visitor != self.local
     }

@@ -27,11 +27,12 @@ use tanist_model::operator::request::{OPERATOR_VERSION, OperatorRequest, Request
 
 pub(crate) const PATH: &str = "/api/command-line";
 
-/// Further requests are refused as busy, so that they do not queue behind one that hangs.
+/// Beyond this many requests in progress, the node refuses new ones as busy, so that they do not
+/// queue behind one that hangs.
 const CONCURRENT_REQUESTS_MAX: usize = 64;
 
-/// How much longer than the trio the server may take. A slow disk can delay answers from the audit
-/// log.
+/// The server adds this margin to each request's own time limit, because a slow disk can delay
+/// answers from the audit log.
 const ANSWER_MARGIN: Duration = Duration::from_secs(3);
 
 /// What the command line sends. The answer is an [`OperatorResponse`].
@@ -91,7 +92,8 @@ fn read_request(
     json: &[u8],
     visitor: Visitor,
 ) -> serde_json::Result<Result<OperatorRequest, RequestRefusal>> {
-    // A newer program may send a body that this node cannot read.
+    // Check the version before parsing the body. A newer `tanist` may send a body that this node
+    // cannot read.
     if serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(json)?.version > OPERATOR_VERSION {
         return Ok(Err(RequestRefusal::UnsupportedVersion {
             newest_supported: OPERATOR_VERSION,

@@ -37,10 +37,12 @@ use crate::own_thread::OwnThread;
 use tanist_model::basics::ids::Person;
 use tanist_model::operator::access::{Login, LoginKind};
 
-/// Otherwise anybody could use up the node's file descriptors, which it needs for Kafka.
+/// The limit of open HTTP connections. Without it, anybody could use up the node's file
+/// descriptors, which it needs for Kafka.
 const CONNECTIONS_MAX: usize = 256;
 
-/// A browser needs up to six, but many people may share a proxy.
+/// The limit of connections from one machine. A browser needs up to six, but many people may share
+/// a proxy.
 const CONNECTIONS_PER_MACHINE_MAX: usize = 128;
 
 /// A connection is closed if its client accepts nothing of a response for this long.
@@ -74,7 +76,8 @@ pub struct HttpServer {
     tls: Option<Acceptors>,
     /// Who may read the metrics. `None` means everybody.
     metrics_access: Option<Access>,
-    /// For all connections. However much strangers ask, the rest of the node keeps its own threads.
+    /// All connections are served on this thread, so that a flood of requests cannot occupy the
+    /// node's other threads.
     thread: OwnThread,
 }
 
@@ -182,8 +185,8 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Returns a login from the address of this connection. Headers such as `X-Forwarded-For` do
-    /// not count, because any client can send them.
+    /// Returns the login details for the audit log, with the peer address of this connection.
+    /// Headers such as `X-Forwarded-For` are ignored, because any client can send them.
     pub(super) fn login(&self, kind: LoginKind) -> Login {
         let address = Some(self.address.ip().to_canonical().to_string());
         Login {
@@ -224,7 +227,8 @@ async fn serve_connection(
     let (stream, client): (Pin<Box<dyn Stream>>, Client) = match acceptor {
         None => (stream, client),
         Some(acceptor) => {
-            // The client may not use TLS, or may show a certificate of somebody unknown.
+            // Close the connection if the handshake fails. The client may not use TLS, or may show
+            // an unknown certificate.
             let accepted = tokio::time::timeout(REQUEST_TIMEOUT, acceptor.accept(stream)).await;
             let Ok(Ok(stream)) = accepted else { return };
             let certificate = stream

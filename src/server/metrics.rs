@@ -28,7 +28,8 @@ use tanist_model::settings::mode::Mode;
 use tanist_monitor::groups::GroupReport;
 use tanist_monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
 
-/// Each node sends a report every 250 ms.
+/// A node counts as responding if its last report is at most this old. Each node sends a report
+/// every 250 ms.
 const NODE_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The exposition format of `/metrics`.
@@ -67,7 +68,7 @@ pub struct Metrics {
     /// This node's version of Tanist.
     pub version: &'static str,
     pub dropped_log_lines: u64,
-    /// By the name of the request in Kafka's protocol.
+    /// The number of requests sent to Kafka, by their names in Kafka's protocol.
     pub kafka_requests: BTreeMap<String, u64>,
     pub kafka_response_bytes: BTreeMap<String, u64>,
     /// The last record in this node's audit log. `None` until that is open.

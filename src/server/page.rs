@@ -55,15 +55,15 @@ use site::{PageError, Screen, Site};
 pub(super) use frame::problem;
 pub(super) use sign_in::address as sign_in_address;
 
-/// An open page receives at most one message in this time. It counts as out of date after 5 s
-/// without one.
+/// An open page receives at most one update in this time. The page shows itself as out of date
+/// after 5 s without an update.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// If a connection breaks, browsers wait this long before they open another one.
 const RECONNECT_AFTER: Duration = Duration::from_millis(500);
 
-/// Each open page needs a connection. Streams of the API use up to 8 more. The rest is for
-/// Prometheus and health checks.
+/// The limit of pages that get live updates. Each needs one of the HTTP port's 256 connections, and
+/// streams of the API use up to 8 more. The rest stays free for Prometheus and health checks.
 pub(crate) const OPEN_PAGES_MAX: usize = 128;
 
 #[derive(Clone)]
@@ -71,13 +71,14 @@ struct Server {
     site: Site,
     /// Limits the number of open pages.
     free: Arc<Semaphore>,
-    /// Proves that a conversation comes from this node.
+    /// The key that signs the chat's conversation in a form, so that a browser can only send back
+    /// what this node has written.
     seal: Arc<Key>,
 }
 
 /// Returns the routes of the page, for people who are known.
 pub(super) fn router(site: Site) -> Router {
-    // Without random numbers, the system cannot encrypt anything either.
+    // Ignore an error here. A system without random numbers cannot encrypt anything either.
     let mut secret = [0; 32];
     let _ = SystemRandom::new().fill(&mut secret);
     let seal = Arc::new(Key::new(HMAC_SHA256, &secret));
@@ -98,7 +99,8 @@ pub(super) fn router(site: Site) -> Router {
         .with_state(server)
 }
 
-/// Returns what everybody may read, also before signing in. It says nothing about the cluster.
+/// Returns the routes that need no sign-in: the sign-in page and static files. They reveal nothing
+/// about the cluster.
 pub(super) fn public(access: Arc<Access>) -> Router {
     let asset = |content_type: &'static str, body: &'static str| {
         get(move || async move {
@@ -129,7 +131,7 @@ pub(super) fn public(access: Arc<Access>) -> Router {
             "/icon.svg",
             asset("image/svg+xml", include_str!("page/icon.svg")),
         )
-        // Browsers ask for this one if a text has no icon.
+        // Browsers ask for this address if a response, such as plain text, names no icon.
         .route(
             "/favicon.ico",
             asset("image/svg+xml", include_str!("page/icon.svg")),
@@ -157,14 +159,16 @@ async fn show(
     }
 
     match site.show(&screen).await {
-        // A forecast is for one moment, and its form must keep what people choose.
+        // A what-if page gets no live updates. Its forecast is for one moment, and an update would
+        // reset the choices in its form.
         Ok(page) if matches!(screen, Screen::WhatIf(_)) => Html(page.html(None)).into_response(),
         Ok(page) => Html(page.html(uri.path_and_query().map(|path| path.as_str()))).into_response(),
         Err(problem) => problem.into_response(),
     }
 }
 
-/// Returns whether the script of an open page asks, not a person.
+/// Returns whether the request comes from the script of an open page, which asks for a stream of
+/// updates.
 pub(crate) fn wants_updates(headers: &HeaderMap) -> bool {
     headers
         .get(ACCEPT)
@@ -215,7 +219,8 @@ where
         |(read, mut ticks, sent, permit): (R, Interval, Vec<String>, _)| async move {
             let now = loop {
                 ticks.tick().await;
-                // Until the node responds again, the script says how old the page is.
+                // If the node does not respond, send nothing. The page's script then shows how old
+                // the page is.
                 if let Some(parts) = read().await {
                     break parts;
                 }
@@ -227,7 +232,8 @@ where
                 .collect();
 
             if message.is_empty() {
-                // The script would consider a silent server dead. The title is short.
+                // Nothing has changed, but the page's script would consider a silent server dead.
+                // So send the title again, which is short.
                 message.extend(now.first().map(String::as_str));
             }
 

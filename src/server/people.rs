@@ -1,5 +1,5 @@
-//! What each person may do, and whose token it is. What an admin has changed comes before the
-//! settings file of the node.
+//! The role of each person, and the owner of each token. A change that an admin has made at runtime
+//! overrides the node's settings file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ pub struct People {
     /// From the settings file.
     roles: BTreeMap<Person, UserRole>,
     changed: watch::Receiver<ChangedSettings>,
-    /// What people were not allowed to do, on the Unix socket and on the HTTP port.
+    /// Counts the requests that were refused on the Unix socket and on the HTTP port.
     pub refusals: RefusalCounter,
 }
 
@@ -59,8 +59,8 @@ impl People {
                 let ChangedSetting {
                     value, by, wall_ms, ..
                 } = setting;
-                // A role of a newer release must not bring back the permissions from the settings
-                // file.
+                // Treat an unknown role, for example one from a newer release, as excluded. Falling
+                // back to the settings file could restore permissions that an admin has taken away.
                 let role = value.parse().unwrap_or(UserRole::Excluded);
                 (
                     role,

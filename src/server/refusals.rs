@@ -9,7 +9,8 @@ use tanist_model::operator::access::{Login, RefusalCause, Refusals, RefusedReque
 use tanist_model::operator::request::OperatorRequest;
 use tanist_model::settings::people::is_valid_name;
 
-/// The refusals that the controller does not know yet. Clones share them.
+/// Counts the refused requests that have not been reported to the controller yet. Clones share the
+/// same counts.
 #[derive(Debug, Clone, Default)]
 pub struct RefusalCounter(Arc<Mutex<Refusals>>);
 
@@ -30,8 +31,8 @@ impl RefusalCounter {
         std::mem::take(&mut *self.refusals())
     }
 
-    /// Wraps `answer`, and counts the approvals that the trio leader refuses because of who gives
-    /// them.
+    /// Wraps `answer`, so that it counts each approval that the trio leader refuses because this
+    /// person may not give it.
     pub fn watch_approvals(&self, answer: Answer) -> Answer {
         let counter = self.clone();
         Arc::new(move |request: OperatorRequest| {

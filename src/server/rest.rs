@@ -39,7 +39,7 @@ use tanist_text::render::{self, Style};
 /// How often a stream looks for new records.
 const RECORDS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Each stream needs a connection.
+/// The limit of open streams of audit records. Each occupies one connection of the HTTP port.
 const STREAMS_MAX: usize = 8;
 
 /// One message contains at most this many records.
@@ -94,7 +94,7 @@ pub(super) fn router(site: Site) -> Router {
     })
 }
 
-/// Returns a request that only asks and has no parameters.
+/// Returns the request with this name, if it only reads and has no parameters.
 fn question(name: &str) -> Option<RequestBody> {
     serde_json::from_value(name.into())
         .ok()
@@ -132,7 +132,8 @@ async fn send(
     };
 
     let request = parameters.and_then(|parameters| match &parameters {
-        // Requests without parameters are plain text in JSON.
+        // In JSON, a request without parameters is just its name as a string. Try that form first,
+        // and then the name with an empty object.
         Value::Object(none) if none.is_empty() => serde_json::from_value(name.as_str().into())
             .or_else(|_| serde_json::from_value(json!({ &name: {} }))),
         Value::Null | Value::Array(_) => Err(serde::de::Error::custom("expected an object")),
@@ -155,8 +156,9 @@ async fn send(
     respond(&server.site.seen_by(visitor).ask_once(request, key).await)
 }
 
-/// A web site cannot send JSON without asking the browser first. So it cannot use the permissions
-/// of its visitors.
+/// Returns a refusal unless the request's content type is JSON. Browsers send JSON to another site
+/// only after a CORS preflight. So a foreign web site cannot send requests with the permissions of
+/// its visitors.
 pub(super) fn refuse_unless_json(headers: &HeaderMap) -> Option<Response> {
     let is_json = headers
         .get(CONTENT_TYPE)
@@ -170,7 +172,8 @@ pub(super) fn refuse_unless_json(headers: &HeaderMap) -> Option<Response> {
     })
 }
 
-/// A repeated request has the same key and the same content, and is carried out only once.
+/// Derives a request's ID from its idempotency key and its content. A repeated request gets the
+/// same ID, and so is carried out only once.
 fn request_id(parts: &[&[u8]]) -> RequestId {
     let mut digest = Sha256::new();
     parts
@@ -262,8 +265,8 @@ pub(super) fn problem(
         .into_response()
 }
 
-/// Sends each new record of the audit log. After a lost connection, browsers and libraries continue
-/// where they were.
+/// Streams each new audit record as a server-sent event. After a lost connection, a client
+/// continues where it was by sending `Last-Event-ID`.
 async fn records(
     State(server): State<Server>,
     Extension(visitor): Sender,
@@ -289,7 +292,8 @@ async fn records(
         },
     };
 
-    // A client that reconnects before the first record continues here.
+    // Send the current position as the first event ID. A client that reconnects before it has
+    // received a record then continues from there.
     let first = Event::default().id(last.0.to_string());
     let start = (site, last, MissingAuditRecords::default(), permit);
     let stream = unfold(
@@ -311,8 +315,9 @@ async fn records(
         .into_response()
 }
 
-/// Returns the events for an answer. Updates what the client has got: the `last` record, and the
-/// missing records that the stream has `named`.
+/// Converts an answer with audit records into server-sent events. Also updates what the client has
+/// received: `last` is its newest record, and `named` are the missing records that it has been told
+/// about.
 fn new_events(
     answer: OperatorResponse,
     last: &mut RecordIndex,
@@ -327,7 +332,8 @@ fn new_events(
         return Vec::new();
     };
 
-    // Both kinds of data contain only what JSON can represent.
+    // Serializing the missing records and the entries cannot fail, because they contain only types
+    // that JSON can represent.
     let mut events = Vec::new();
     if missing != *named {
         let json = serde_json::to_string(&missing).unwrap_or_default();

@@ -20,18 +20,19 @@ use super::http::{Client, with_whole_body};
 use super::page::site::{Answer, Site};
 use super::{command_line, mcp, page, rest};
 
-/// A form to sign in has a token.
+/// The size limit of a request body from somebody who has not signed in. It is enough for the
+/// sign-in form with its token.
 const BODY_BYTES_MAX: usize = 4 * 1024;
 
-/// The page `Chat` sends the whole conversation each time.
+/// The size limit of a request from the page `Chat`, which sends the whole conversation each time.
 pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
 const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// How often Tanist checks who may still read a response without an end.
+/// How often Tanist checks that the reader of a streamed response still has the same permissions.
 const PERMISSIONS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the routes of a node. `answer` is for the command line, which must not get the answers
-/// that pages share.
+/// Returns the HTTP routes of a node. The command line's requests go to `answer`, because it must
+/// not get the cached answers that web pages share through `site`.
 pub fn routes(site: Site, answer: Answer, access: Access) -> Router {
     let pages = page::router(site.clone())
         .merge(rest::router(site.clone()))
@@ -60,7 +61,8 @@ fn body_bytes_max(access: &Access, visitor: &Visitor, path: &str) -> usize {
     }
 }
 
-/// Finds out who asks. Programs get an error, and people can sign in.
+/// Identifies the sender of a request. If the sender is unknown, a program gets an error, and a
+/// person is sent to the sign-in page.
 async fn identify(
     State(access): State<Arc<Access>>,
     ConnectInfo(client): ConnectInfo<Client>,
@@ -74,7 +76,8 @@ async fn identify(
 
     let visitor = access.visitor(&client, request.headers());
     if let Err(denied) = visitor {
-        // Everybody opens a page before signing in.
+        // Do not count an anonymous visit to a page as a refusal. Everybody opens a page before
+        // signing in.
         let is_about_to_sign_in = denied == Denied::Anonymous
             && !is_program
             && client.person.is_none()
@@ -126,8 +129,8 @@ async fn identify(
     }
 }
 
-/// Ends a response without an end, such as new audit records, when the visitor's permissions have
-/// changed.
+/// Wraps a streamed response, such as that of new audit records, so that it ends when the visitor's
+/// permissions change.
 fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
     if body.size_hint().exact().is_some() {
         return body;

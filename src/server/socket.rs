@@ -1,8 +1,8 @@
 //! The Unix socket for commands on the node's own machine. The kernel reports which user has
 //! connected, so only people who share a Unix user need a token.
 //!
-//! It shares no thread and no limit with the HTTP port, so it responds even if strangers flood the
-//! port.
+//! The socket shares no thread and no limit with the HTTP port, so it responds even if strangers
+//! flood that port.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
@@ -58,7 +58,7 @@ impl SocketServer {
         }
 
         let create = || {
-            // `/run` is empty after each boot.
+            // Create the socket's folder, because `/run` is empty after each boot.
             path.parent().map(std::fs::create_dir_all).transpose()?;
             let listener = match UnixListener::bind(path) {
                 Err(error) if error.kind() == ErrorKind::AddrInUse => {
@@ -127,7 +127,8 @@ async fn identify(
     Ok(request)
 }
 
-/// The owner of a token has only their own role, even if the Unix user has a higher one.
+/// Returns the visitor to whom a token belongs, or `None` if the token is unknown. The visitor has
+/// the role of the token's owner, even if the Unix user has a higher one.
 fn owner(token: &str, people: &People) -> Option<Visitor> {
     let login = Login {
         kind: LoginKind::Token,
@@ -167,8 +168,9 @@ fn user_name(uid: Uid) -> Person {
 fn visitor(uid: Uid, people: &People) -> Visitor {
     let person = user_name(uid);
 
-    // Root and the node's own user can edit the settings file and replace the program. A role that
-    // somebody else has given them would protect nothing, and could lock them out.
+    // Root and the node's own user take their role only from the settings file. They can edit that
+    // file and replace the program, so a lower role that an admin has set at runtime would protect
+    // nothing, and could lock them out.
     let role = if uid.is_root() || uid == Uid::effective() {
         people.role_in_file(&person).unwrap_or(UserRole::Admin)
     } else {

@@ -32,14 +32,14 @@ pub(super) enum Wanted {
     KeyWithCertificates,
 }
 
-/// A password, and the property that has it.
+/// A password, and the name of the property that it comes from.
 pub(super) struct Password {
     pub(super) property: String,
     pub(super) value: String,
 }
 
-/// Reads a file in any of the formats. `key` is the property with its path. Only in JKS files can a
-/// private key have a password of its own.
+/// Reads a key store in the format PEM, PKCS12 or JKS. `key` is the name of the property that
+/// contains the file's path. Only in JKS files can a private key have a password of its own.
 pub(super) fn read_store(
     key: &str,
     path: &str,
@@ -87,14 +87,15 @@ fn open_jks(content: &[u8], password: &str) -> Result<jks::KeyStore, KeyStoreErr
         ..Default::default()
     });
     match store.load(content, password.as_bytes()) {
-        // The password only protects a checksum at the end. Without one, Java does not check it
-        // either.
+        // The password of a JKS file only protects a checksum at its end. If no password is given,
+        // accept a wrong checksum, as Java does.
         Err(KeyStoreError::InvalidDigest) if password.is_empty() => Ok(store),
         loaded => loaded.map(|()| store),
     }
 }
 
-/// Like Java, trusts the certificate of a private key too.
+/// Returns the `wanted` certificates and keys of a JKS store. As in Java, the certificate of a
+/// private key is a trusted certificate too.
 fn jks_blocks(
     store: &jks::KeyStore,
     key_password: &str,
@@ -147,7 +148,8 @@ fn trusted_certificates(
 ) -> Result<Vec<Block>, p12_keystore::error::Error> {
     let certificates = Pkcs12Archive::from_pkcs12(content, password)?.certs;
     let is_trusted = |bag: &p12_keystore::CertificateBag| bag.trusted || bag.local_key_id.is_some();
-    // OpenSSL does not mark certificates as trusted.
+    // OpenSSL does not mark certificates as trusted. So if the file has no marked certificate,
+    // trust all of them.
     let has_marks = certificates.iter().any(is_trusted);
     let trusted = certificates
         .iter()
@@ -180,7 +182,7 @@ pub(super) fn parse_pem(text: &str) -> Vec<Block> {
     let block = |text: &str| {
         let (label, rest) = text.split_once("-----").unwrap_or_default();
         let (body, _) = rest.split_once("-----END ").unwrap_or_default();
-        // An older format says this in a header before the key.
+        // The older PEM format marks an encrypted key with a header in front of the key.
         if body.contains("ENCRYPTED") {
             return Block::new(ENCRYPTED_KEY, &[]);
         }

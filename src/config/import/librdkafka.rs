@@ -47,7 +47,8 @@ pub fn for_librdkafka(
         security.insert("ssl.endpoint.identification.algorithm", "none".to_owned());
     }
     if listener.protocol.uses_tls() && listener.tls_ca.is_none() {
-        // The OpenSSL in the packages does not know where this system keeps its certificates.
+        // The OpenSSL in Tanist's packages does not know where this system keeps its certificates.
+        // "probe" makes librdkafka search for them.
         security.insert("ssl.ca.location", "probe".to_owned());
     }
 
@@ -66,7 +67,8 @@ pub fn for_librdkafka(
         }
     }
 
-    // The type of a store shows in its content.
+    // Keep the remaining properties, without those for config providers and store types. The import
+    // recognises the type of a store by its content.
     let Import {
         values: mut others,
         used,

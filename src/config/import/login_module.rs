@@ -8,7 +8,8 @@ const KNOWN_CLASSES: [&str; 3] = [
     "OAuthBearerLoginModule",
 ];
 
-/// The options of these classes, and how the names of the others begin.
+/// The options that Tanist accepts in a login module. An entry that ends with `_` or `.` is a
+/// prefix, and matches every option that begins with it.
 const KNOWN_OPTIONS: [&str; 8] = [
     "username",
     "password",
@@ -33,8 +34,9 @@ enum Token {
 
 /// Reads text such as `PlainLoginModule required username="tanist" password="secret";`.
 ///
-/// Refuses everything that it does not understand completely, because it can be a part of a
-/// password. Errors name the last option that is known for sure, and no other part of the text.
+/// Refuses any text that it does not understand completely, because that text can be a part of a
+/// password. For the same reason, an error names only the last known option, and quotes nothing
+/// else.
 pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
     let invalid = |place: &str| {
         format!(

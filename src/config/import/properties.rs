@@ -19,7 +19,8 @@ const PYTHON_NAMES: [(&str, &str); 5] = [
     ("ssl_keyfile", "ssl.key.location"),
 ];
 
-/// Errors: what is wrong, without the content, which can be a password.
+/// Parses a properties file. An error says what is wrong, but does not quote the file, which can
+/// contain a password.
 pub(super) fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let is_comment = |line: &[u8]| {
         line.trim_ascii_start()
@@ -108,7 +109,7 @@ pub(super) fn resolve(key: &str, value: &str, sources: &Sources<'_>) -> Result<S
         resolved.push_str(before);
         match reference.split_once(':') {
             Some((provider, name)) => resolved.push_str(&look_up(key, provider, name, sources)?),
-            // Spring replaces this, and Kafka does not.
+            // A reference without a provider, such as `${NAME}`, works in Spring but not in Kafka.
             None => {
                 let example = format!("${{env:{reference}}}");
                 return Err(format!(

@@ -32,7 +32,8 @@ use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 use tanist_store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
 
-/// How many of the newest records are always read. In a calm cluster this is about a day.
+/// How many of the newest audit records are always read for an answer. In a calm cluster, they
+/// cover about a day.
 const RECENT_RECORDS_MAX: usize = 500;
 
 /// Size of one page of an export, in bytes.
@@ -46,7 +47,7 @@ pub(crate) struct HistoryReader {
     pub(crate) store: AuditStore,
     pub(crate) heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
     pub(crate) report: watch::Receiver<AuditReport>,
-    /// A simulated node has none.
+    /// The handle of the Raft task. `None` on a simulated node.
     pub(crate) consensus: Option<ConsensusHandle>,
     /// A problem with the language model's server.
     pub(crate) reviewer_problem: watch::Receiver<Option<String>>,
@@ -115,12 +116,13 @@ impl HistoryReader {
         }
     }
 
-    /// Adds which records an answer from the audit log could not use.
+    /// Adds to an answer which audit records are missing on this node, so that people know that the
+    /// answer may be incomplete.
     pub(crate) async fn with_missing_audit_records(
         &self,
         answer: OperatorResponse,
     ) -> OperatorResponse {
-        // Exports and verifications contain their gaps.
+        // Exports and verifications already list the gaps of the audit log.
         if matches!(
             answer,
             OperatorResponse::ExportPage { .. } | OperatorResponse::Verified(_)
@@ -239,7 +241,8 @@ impl HistoryReader {
         Ok(entry)
     }
 
-    /// Returns the records that answers from this node's audit log cannot use.
+    /// Returns which audit records this node lacks: the gaps, and the newest records if they are
+    /// not stored yet.
     pub(super) async fn missing_audit_records(&self) -> Result<MissingAuditRecords, AuditError> {
         let head = self.store.head().await?;
         let gaps = self.store.gaps().await?;
@@ -250,8 +253,11 @@ impl HistoryReader {
         })
     }
 
-    /// Returns one index from each missing range, with the time between the stored records
-    /// around that range, and the periods that recoveries have lost. The oldest comes first.
+    /// Returns the periods about which this node's audit log knows nothing, the oldest first, each
+    /// with a record index that locates it.
+    ///
+    /// A range of missing records gives the period between the stored records around it. A recovery
+    /// of the trio gives the period between the last record before it and the recovery.
     async fn unknown_periods(&self) -> Result<Vec<(RecordIndex, Period)>, AuditError> {
         let missing = self.missing_audit_records().await?;
         let mut ends: Vec<RecordIndex> = missing.gaps.iter().map(|gap| gap.end.index).collect();
@@ -301,10 +307,11 @@ impl HistoryReader {
         Ok(first.map(|entry| entry.record.wall_ms))
     }
 
-    /// Returns whether committed records follow `stored`, other than those that are just being
-    /// written.
+    /// Returns whether this node's audit log, which ends at `stored`, lacks committed records.
+    /// Records that are being written right now do not count as lacking.
     fn is_behind(&self, stored: ChainHead) -> bool {
-        // A node that waits to join knows of no commit, but hears what the others have stored.
+        // A node that waits to join the trio knows of no committed record. It is behind if another
+        // node reports that it has stored some.
         if stored == ChainHead::GENESIS && self.heads.borrow().values().any(|head| *head != stored)
         {
             return true;

@@ -19,7 +19,8 @@ use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_monitor::AnswerSettings;
 use tanist_platform::log_queue;
 
-/// The event loop mostly responds within a millisecond.
+/// How long a monitoring request waits for the node's status. The event loop usually responds
+/// within a millisecond.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An answer is used again for this long, so that frequent requests do not load the node.
@@ -93,12 +94,13 @@ impl MonitoringPages {
         let handler = Arc::clone(&self.handler);
         let addresses = (self.broker_addresses)();
 
-        // Each node knows all topics. If all of them showed the topics, dashboards would add them
-        // up.
+        // Only the trio leader shows the metrics of single topics. If all three nodes did,
+        // dashboards that sum over the nodes would count each topic three times.
         let shows_topics = self.topic_metric_names == TopicMetricNames::KafkaExporter
             && status.leader == Some(status.node);
 
-        // In a large cluster this takes some milliseconds, which the event loop must not wait for.
+        // Build the metrics on another thread. In a large cluster this takes some milliseconds, and
+        // must not delay the event loop.
         let text = tokio::task::spawn_blocking(move || {
             let AnswerSettings {
                 log_end_offset_age_max,
@@ -168,8 +170,9 @@ async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, Pag
     }
 }
 
-/// Kubernetes stops the next pod only while this one is ready. So an outage of Kafka must not count
-/// against a node: it would block drains of machines, and the upgrade that switches `auto` off.
+/// Decides the response of `/readyz`. An outage of Kafka must not make a node unready, because
+/// Kubernetes stops the next pod only while this one is ready. The outage would then block drains
+/// of machines, and the upgrade that switches mode `auto` off.
 fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
     let unavailable = |reason: &str| Err(PageUnavailable(reason.to_owned()));
     let Some(leader) = status.leader else {

@@ -17,13 +17,16 @@ use tanist_model::settings::people::UserRole;
 
 const REUSE_FOR: Duration = Duration::from_millis(900);
 
-/// For answers that change slowly, and that take time in a large cluster.
+/// How long an answer is reused if it changes slowly and is expensive to compute in a large
+/// cluster.
 const REUSE_SLOW_FOR: Duration = Duration::from_secs(10);
 
-/// To answer, a node connects to all brokers.
+/// How long the answer of a checkup is reused. A checkup is expensive, because the node opens
+/// connections to Kafka for it.
 const REUSE_CHECKUP_FOR: Duration = Duration::from_secs(60);
 
-/// Some answers have megabytes. An open page asks fewer questions than this.
+/// The cache holds at most this many answers, because some have megabytes. One open page asks fewer
+/// questions than this.
 const KEPT_MAX: usize = 16;
 
 pub(super) struct PageAnswers {
@@ -35,10 +38,10 @@ type Situation = (BTreeSet<BrokerId>, BTreeSet<(IncidentId, bool)>);
 
 #[derive(Default)]
 struct Kept {
-    /// By the question, as JSON.
+    /// The cached answers. The key is the request, as JSON.
     answers: BTreeMap<String, Arc<Recent<OperatorResponse>>>,
-    /// The brokers that did not respond when somebody last asked for the status, and the open
-    /// incidents, each with whether other brokers had taken over.
+    /// From the last status: the brokers that did not respond, and the open incidents, each with
+    /// whether its failover was done. When this changes, the cached answers are dropped.
     situation: Situation,
 }
 
@@ -56,7 +59,7 @@ impl PageAnswers {
             let changes_something = !request.body.only_reads();
             let answer = self.handler.handle(request).await;
             if changes_something {
-                // The next page must show it.
+                // Clear the cache, so that the next page shows the effect of the request.
                 self.kept.lock().await.answers.clear();
             }
             return answer;
@@ -84,7 +87,8 @@ impl PageAnswers {
             let situation = (status.silent_brokers(), incidents.collect());
             let mut kept = self.kept.lock().await;
             if kept.situation != situation {
-                // The risks are different now, for example.
+                // A broker or an incident has changed its state, so cached answers such as the
+                // risks are out of date.
                 *kept = Kept {
                     answers: BTreeMap::new(),
                     situation,
@@ -96,8 +100,8 @@ impl PageAnswers {
     }
 }
 
-/// Returns how long other pages may get the same answer. `None` means that each request needs its
-/// own.
+/// Returns how long the answer to this request may be reused for other pages. `None` means that it
+/// is not cached.
 fn reuse_for(body: &RequestBody) -> Option<Duration> {
     match body {
         RequestBody::Risks
@@ -109,14 +113,15 @@ fn reuse_for(body: &RequestBody) -> Option<Duration> {
         | RequestBody::Change(ChangeCommand::Advise) => Some(REUSE_SLOW_FOR),
         RequestBody::AuditList(search) if search.can_be_slow() => Some(REUSE_SLOW_FOR),
         RequestBody::Checkup => Some(REUSE_CHECKUP_FOR),
-        // Plans are made for one person, who reads them once.
+        // Do not cache previews and chat answers. They are made for one person, who reads them
+        // once.
         RequestBody::Change(ChangeCommand::Preview { .. })
         | RequestBody::Interpret { .. }
         | RequestBody::Converse { .. } => None,
-        // A second ago, another broker may have worked.
+        // Restart checks must be fresh. Another broker may have failed since the last answer.
         RequestBody::RestartCheck(_) | RequestBody::RestartStatus => None,
         _ => match body.rule() {
-            // Its answers can be large, and it is fast.
+            // Do not cache answers from the audit log. They can be large, and are fast to read.
             RequestRule {
                 answered_by: AnsweredBy::AuditLog,
                 ..

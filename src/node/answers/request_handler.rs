@@ -52,16 +52,19 @@ use tanist_text::render::{add_leadership, consumer_groups, past_partition};
 /// Limit for the answer of the trio leader's monitor, which needs a few milliseconds.
 const TRIO_LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A small model on a busy machine can need a minute. The person who has asked waits for two.
+/// How long a dry run waits for the language model's review. A small model on a busy machine can
+/// need a minute, and the client waits two minutes for the whole answer.
 const DRY_RUN_REVIEW_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// After this time, the person who has requested a change hears that its review is still missing.
+/// How long the answer to a requested change waits for the language model's review. After this
+/// time, the answer says that the review is still missing.
 const RULE_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 const RULE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const CLUSTER_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a restart check waits for new metadata. Tanist then reads it every 1 to 2.5 s.
+/// How long a restart check waits for metadata that is newer than the request. New metadata then
+/// arrives every 1 to 2.5 s.
 const NEW_METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::NoMetadata);
@@ -215,8 +218,8 @@ impl RequestHandler {
         }
     }
 
-    /// Adds the review of the language model, if the controller's answer contains a question for
-    /// it.
+    /// Asks the controller for a dry run. If its answer contains a question for the language model,
+    /// asks the model and adds the review.
     async fn dry_run(&self, request: OperatorRequest) -> OperatorResponse {
         let mut answer = self.ask_controller(request).await;
         let review = match &mut answer {
@@ -234,8 +237,8 @@ impl RequestHandler {
         answer
     }
 
-    /// Answers after the language model has checked the house rules, so that the person learns at
-    /// once if the change waits.
+    /// Requests a change, and waits for the language model's check of the house rules before it
+    /// answers. The person then learns at once whether the change has to wait.
     async fn request_change(&self, request: OperatorRequest) -> OperatorResponse {
         let mut answer = self.ask_controller(request.clone()).await;
         let began = self.clock.now();
@@ -245,7 +248,8 @@ impl RequestHandler {
         {
             tokio::time::sleep(RULE_CHECK_INTERVAL).await;
             let body = RequestBody::Change(ChangeCommand::Show { change });
-            // A node that does not lead learns of the change a moment after the answer.
+            // A node that is not the trio leader learns of the new change a moment later. Until it
+            // does, keep the previous answer.
             if let shown @ OperatorResponse::Change(_) = self
                 .ask_controller(OperatorRequest {
                     body,
@@ -360,8 +364,8 @@ impl RequestHandler {
         )
         .await
         {
-            // The trio leader may just have failed. This node knows everything except recent log
-            // end offsets and the consumer groups.
+            // The trio leader may just have failed, so answer from this node's own monitor. It
+            // knows everything except recent log end offsets and the consumer groups.
             Err(_) | Ok(OperatorResponse::OutcomeUnknown) => self.ask_monitor(&request).await,
             Ok(answer) => answer,
         }
@@ -400,7 +404,8 @@ impl RequestHandler {
         }
     }
 
-    /// Adds what clients feel now, and advice from the recorded events. The planner knows neither.
+    /// Returns the planner's advice, and adds two things that the planner does not know: the
+    /// current impact on clients, and advice from the recorded events.
     async fn advise(&self, request: OperatorRequest) -> OperatorResponse {
         let mut answer = self.ask_controller(request.clone()).await;
         if let OperatorResponse::Advice(view) = &mut answer {
@@ -418,9 +423,10 @@ impl RequestHandler {
         answer
     }
 
-    /// If a question is about a partition at a time, adds who led it then. If it is about a broker,
-    /// adds why that leads more partitions than others. If it is about an incident, adds which
-    /// consumer groups read the partitions. A partition or a topic gets its present leaders.
+    /// Adds facts that the audit log lacks to the answer of `tanist why`. For a partition at a
+    /// given time, it adds who led the partition then. For a broker, it adds why the broker leads
+    /// more partitions than others. For an incident, it adds which consumer groups read the
+    /// affected partitions. For a partition or a topic, it adds the present leaders.
     async fn with_leaders(
         &self,
         request: &OperatorRequest,
@@ -491,8 +497,8 @@ impl RequestHandler {
         }
     }
 
-    /// Asks the trio leader what clients feel now. Returns `None` if this node leads, or if the
-    /// trio leader does not respond soon.
+    /// Asks the trio leader for the current impact of failures on clients. Returns `None` if this
+    /// node is the trio leader, or if the trio leader does not respond soon.
     async fn trio_leaders_impacts(
         &self,
         request: &OperatorRequest,
@@ -590,7 +596,8 @@ impl RequestHandler {
             return answer;
         };
 
-        // The complete status would wait for the audit log.
+        // Ask only for the controller's status, because the complete status would wait for the
+        // audit log.
         let view = match self.controller_status(request).await {
             Ok(view) => view,
             Err(answer) => return *answer,
@@ -630,8 +637,8 @@ impl RequestHandler {
         answer
     }
 
-    /// Selects from the last report. With thousands of groups this takes milliseconds, so it has a
-    /// thread of its own.
+    /// Answers a query about consumer groups from the last report about them. With thousands of
+    /// groups this takes milliseconds, so it runs on another thread.
     async fn answer_about_groups(&self, query: GroupQuery) -> OperatorResponse {
         if query.topics.len() == 1
             && let Some(topic) = query.topics.first()
@@ -648,8 +655,8 @@ impl RequestHandler {
             .unwrap_or(OperatorResponse::Refused(RequestRefusal::GroupsNotRead))
     }
 
-    /// Waits for metadata from after a question. Otherwise, a broker that was restarted just before
-    /// could still seem to be in sync.
+    /// Waits until the monitor has metadata that is newer than `asked_at`, or until a timeout. In
+    /// older metadata, a broker that has just been restarted could still seem to be in sync.
     async fn await_metadata(&self, asked_at: Timestamp) {
         while !self
             .monitor

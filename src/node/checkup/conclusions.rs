@@ -46,7 +46,7 @@ fn outlooks(checkup: &Checkup) -> Vec<Outlook> {
         factors.outlook(failure)
     };
 
-    // Without followers, none can be cut off.
+    // If partitions have no followers, leave out the failure in which followers are cut off.
     let can_happen = |failure: &&BrokerFailure| {
         !checkup.lacks_other_replicas || **failure != BrokerFailure::FollowersCutOff
     };

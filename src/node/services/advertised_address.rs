@@ -11,10 +11,12 @@ use tanist_monitor::SharedMonitor;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After the problem is known, the brokers need not be asked that often.
+/// The pause between checks once a wrong address has been found. The brokers then need to be asked
+/// less often.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Publishes the problem as a full sentence, for the status and for an alert.
+/// Checks the advertised addresses whenever this node has no metadata. Publishes a wrong address in
+/// `problem` as a full sentence, for the status and for an alert.
 pub(crate) async fn check_advertised_address(
     kafka: KafkaAccess,
     monitor: SharedMonitor,
@@ -40,7 +42,8 @@ pub(crate) async fn check_advertised_address(
             None
         };
 
-        // A broker that shuts down can respond once, and refuse the next connection.
+        // Publish a problem only if two checks in a row have found it. A broker that shuts down can
+        // respond once and refuse the next connection, which looks like a wrong address.
         if (found.is_none() || found == last) && found != *problem.borrow() {
             problem.send_replace(found.clone());
         }

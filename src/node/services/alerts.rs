@@ -113,7 +113,8 @@ pub(crate) fn levels(settings: &AlertsSection) -> Vec<(String, AlertLevel)> {
         .collect()
 }
 
-/// Starts to send alerts. Returns the notifier and the channel for what other nodes know.
+/// Starts to send alerts. Returns the notifier, and the channel through which it learns which
+/// alerts the other nodes have sent.
 pub(crate) async fn start_notifier(
     settings: &Settings,
     notifications: watch::Receiver<Option<Vec<Notification>>>,
@@ -157,7 +158,7 @@ pub(crate) async fn start_notifier(
     )
 }
 
-/// Returns the receivers that get no messages now, for `status`.
+/// Returns a sentence for `tanist status` about each receiver that alerts do not reach.
 pub(crate) fn receiver_problems(problems: &BTreeMap<String, String>) -> Vec<String> {
     let text = |(receiver, problem): (&String, &String)| {
         format!(
@@ -168,7 +169,8 @@ pub(crate) fn receiver_problems(problems: &BTreeMap<String, String>) -> Vec<Stri
     problems.iter().map(text).collect()
 }
 
-/// Sends a sample to each receiver, also if its lowest level is higher.
+/// Sends a test alert with this level to each receiver, even to a receiver that normally gets only
+/// higher levels.
 pub(crate) async fn test(settings: &AlertsSection, level: AlertLevel) -> Vec<SampleResult> {
     let now = clock::wall_ms();
     let sample = Notification {

@@ -1,5 +1,5 @@
-//! Watches the consumer groups while this node leads. If all nodes did, the brokers would have
-//! three times the work.
+//! Watches the consumer groups while this node is the trio leader. If all three nodes did, the
+//! brokers would have three times the work.
 //!
 //! This has its own thread with a low priority, so that thousands of groups do not delay a
 //! failover. Other tasks only read its last report.
@@ -23,23 +23,26 @@ use tanist_monitor::groups::{GroupContext, GroupMonitor, GroupReport};
 use tanist_platform::clock;
 use tanist_platform::thread_priority::lower_priority;
 
-/// Consumers commit every 5 s by default, so more readings would show little news.
+/// The shortest pause between two readings of the consumer groups. Consumers commit every 5 s by
+/// default, so more frequent readings would show little that is new.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 
 /// The pause after a reading is at least this many times as long as a broker has worked on it. So
 /// the groups occupy one thread of a broker for at most a twentieth of the time.
 const PAUSE_FACTOR: u32 = 20;
 
-/// Even if a broker is very slow, people need news.
+/// The longest pause between two readings of the consumer groups. Even if a broker is very slow,
+/// people need updates.
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 
 const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A search for the age of a record needs about eight questions, unless the timestamps are out of
-/// order.
+/// The limit of steps in the search for a record's age. A search needs about eight queries to
+/// Kafka, unless the timestamps are out of order.
 const SEARCH_STEPS_MAX: usize = 12;
 
-/// The last report. `None` before the first one, and while another node leads.
+/// The last report about the consumer groups. `None` before the first one, and while another node
+/// is the trio leader.
 pub(crate) type GroupReports = watch::Receiver<Option<Arc<GroupReport>>>;
 
 struct GroupWatch {
@@ -47,7 +50,8 @@ struct GroupWatch {
     connect: Options,
     monitor: SharedMonitor,
     ignored: BTreeSet<String>,
-    /// The metrics of kafka_exporter need the oldest offsets of partitions without consumers too.
+    /// Whether to read the offsets of partitions without consumers too. The metrics of
+    /// kafka_exporter need their oldest offsets.
     reads_all_partitions: bool,
     reports: watch::Sender<Option<Arc<GroupReport>>>,
     summaries: mpsc::Sender<GroupSummary>,
@@ -131,10 +135,10 @@ impl GroupWatch {
             };
             self.reports.send_replace(Some(Arc::clone(&report)));
 
-            // The controller is gone only while the node stops.
+            // Sending fails only while the node stops.
             let _ = self.summaries.send(summary).await;
-            // A reading counts until the next one, so that the charts of a large cluster have no
-            // gaps.
+            // In a large cluster, the pause between readings can be long. Add the same reading to
+            // the trends repeatedly during the pause, so that the charts have no gaps.
             let parts = u32::try_from(pause.as_secs() / PAUSE_MIN.as_secs()).unwrap_or(1);
             for _ in 0..parts {
                 self.monitor.with(|monitor| {
@@ -166,7 +170,8 @@ impl GroupWatch {
             questions = groups.note_past(&reader.look_up_times(metadata, questions).await);
         }
 
-        // The brokers have responded to more pings meanwhile.
+        // Reading the groups takes time, and the brokers have responded to more pings meanwhile. So
+        // use the monitor's newest view of them.
         let newest = self.monitor.with(|monitor| monitor.group_context());
         groups.report(reading, newest.as_ref().unwrap_or(context), reader.cost())
     }

@@ -21,16 +21,18 @@ use tanist_platform::clock;
 use tanist_store::events::EventFiles;
 use tanist_text::render::moment_ms;
 
-/// Changes that are undone within this time may not be recorded.
+/// How often the cluster's state is compared with the previous one. A change that is undone within
+/// this time may not be recorded.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// If the node crashes, it records the changes since the last save a second time when it starts.
+/// How often the cluster's state is saved to disk. After a crash, the node records the changes
+/// since the last save a second time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An answer has at most this many events, the newest ones.
 const EVENTS_MAX: usize = 500;
 
-/// Advice considers the pauses of the last 7 days.
+/// The advice about timeouts considers the brokers' pauses of the last 7 days.
 const PAUSES_WITHIN_MS: u64 = 7 * 24 * 3600 * 1000;
 
 struct EventRecorder {
@@ -43,7 +45,8 @@ struct EventRecorder {
     failing: bool,
 }
 
-/// Compares the cluster every second until the task is aborted.
+/// Compares the cluster's state with the previous one every second, and records the differences as
+/// events, until the task is aborted.
 pub(crate) async fn record_events(
     monitor: SharedMonitor,
     files: EventFiles,
@@ -118,7 +121,8 @@ impl EventRecorder {
             Err(_) | Ok(()) => {}
         }
 
-        // Without events, nothing is written, so the disk may still be full.
+        // A round without events writes nothing, so its success does not show that the disk works
+        // again.
         self.failing = written.is_err() || (self.failing && events.is_empty());
         self.last = Some(state);
     }

@@ -42,7 +42,8 @@ const SERVED_BYTES_MAX: usize = 256 << 10;
 /// Limits one append, so that a long queue does not exceed the time limit of the store.
 const APPENDED_RECORDS_MAX: usize = 1000;
 
-/// Why the store cannot be written. The records wait, and each round makes one new attempt.
+/// Why the audit log cannot be written. New records wait in memory, and each round tries once more
+/// to store them.
 struct Failure {
     why: String,
     needs_reopen: bool,
@@ -70,17 +71,18 @@ pub(crate) struct History {
     last_fetch_id: u64,
     rebuilt: mpsc::Sender<()>,
     failure: Option<Failure>,
-    /// Whether the log has a line about the present series of failures.
+    /// Whether the current series of failures has been logged already.
     is_failure_logged: bool,
     recorded_gaps: Vec<AuditGap>,
-    /// Zero keeps all records.
+    /// How long audit records are kept. Zero keeps all records.
     retention: Duration,
-    /// The newest stored record up to which all are known to have expired.
+    /// This record and all records before it are known to have expired.
     expired: Option<ChainHead>,
     report: watch::Sender<AuditReport>,
-    /// What the other nodes have stored.
+    /// The newest audit record that each node has stored.
     heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
-    /// The nodes that lack records, with their head and for how many rounds it has not moved.
+    /// The nodes that lack audit records. Each has its newest record, and the number of rounds in
+    /// which it has stored no newer one.
     stalls: BTreeMap<NodeId, (ChainHead, u32)>,
 }
 
@@ -130,7 +132,8 @@ impl History {
         }
     }
 
-    /// Makes the history compare itself with `heads`, and report its problems and expired records.
+    /// Makes this task compare its audit log with the other nodes' `heads`, and send its problems
+    /// and its expired records to `report`.
     pub(crate) fn reporting(
         self,
         report: watch::Sender<AuditReport>,
@@ -218,7 +221,8 @@ impl History {
     /// Stores the pending records that directly follow the last stored one.
     async fn store_pending(&mut self) {
         while self.failure.is_none() {
-            // Raft replays its log after a start, so the store may have had some of them before.
+            // Skip the pending records that are already stored. Raft delivers them again when it
+            // replays its log after a start.
             while let Some((_, stored)) = self.pending_records.front()
                 && stored.head.index <= self.head.index
             {
@@ -237,7 +241,8 @@ impl History {
         }
     }
 
-    /// Returns the records that can be stored now, or `None` if they belong to another history.
+    /// Returns the pending records that can be stored now, or `None` if they do not continue the
+    /// stored hash chain.
     fn next_batch(&self) -> Option<Vec<NewRecord>> {
         let mut batch = Vec::new();
         let mut head = self.head;
@@ -263,12 +268,14 @@ impl History {
 
     fn fail(&mut self, error: &AuditError) {
         self.note_failure(match error {
-            // Without the number of free bytes, the alert keeps its text.
+            // Leave out the number of free bytes, so that the text of the alert does not keep
+            // changing.
             AuditError::DiskFull { .. } => Failure {
                 why: "the disk of node.data_dir is almost full: free some space".to_owned(),
                 needs_reopen: false,
             },
-            // The store may only be busy, and each request can be repeated.
+            // Do not reopen the store after a timeout. It may only be busy, and each request can
+            // safely be repeated.
             AuditError::NoResponse { .. } => Failure {
                 why: format!("{error}: check the disk"),
                 needs_reopen: false,
@@ -335,7 +342,8 @@ impl History {
         }
     }
 
-    /// Asks another node for the missing records: the same one as long as it delivers them.
+    /// Asks another node for the missing audit records. Keeps asking the same node while it
+    /// delivers them, and otherwise asks the next one.
     fn fetch_missing(&mut self) {
         let next = self.head.next_index();
         let gap_end = self
@@ -345,7 +353,7 @@ impl History {
                 RecordIndex(record.head.index.0.saturating_sub(1))
             });
 
-        // The next round passes over a recorded gap.
+        // Fetch only up to the next recorded gap. The next round skips that gap.
         let recorded = self.recorded_gaps.iter().find(|gap| gap.end.index >= next);
         let gap_end = recorded.map_or(gap_end, |gap| gap_end.min(gap.after.index));
         if gap_end < next || self.peers.is_empty() || self.failure.is_some() {
@@ -408,8 +416,8 @@ impl History {
         self.consensus.send(to, PeerFrame::HistoryChunk(chunk));
     }
 
-    /// Stores records from another node. Their hashes are compared once they reach
-    /// `committed_head`.
+    /// Stores audit records that another node has sent. When they reach the index of
+    /// `committed_head`, their hash must match it, or the audit log is quarantined.
     async fn accept_records(&mut self, from: NodeId, chunk: HistoryChunk) {
         if chunk.first_record_index != self.head.next_index().0 || chunk.records.is_empty() {
             return;

@@ -15,8 +15,8 @@ use tanist_platform::clock;
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;
 
-/// Twice for each point of a chart, so that none stays empty. A sample looks at each replica, as
-/// `/metrics` does.
+/// How often the trends are sampled: twice for each point of a chart, so that no point stays empty.
+/// Like `/metrics`, a sample looks at every replica.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Starts the monitor. Its task ends when the sender of the observations is dropped.
@@ -41,7 +41,7 @@ pub(crate) fn monitor_records(
     let started_at = clock::wall_ms();
     tokio::spawn(async move {
         while let Some(update) = updates.recv().await {
-            // After a start, Raft replays older records.
+            // Skip the records from before this process started, which Raft only replays.
             if let HistoryUpdate::Record(committed) = &update
                 && started_at <= committed.record.wall_ms
             {

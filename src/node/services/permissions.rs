@@ -12,7 +12,7 @@ use tanist_kafka_client::wire::{AccessMode, Allowed, Connection, Operation, Wire
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Used until Kafka has responded for the first time.
+/// The interval between checks until Kafka has responded for the first time.
 const PERMISSION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 const PERMISSION_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -118,11 +118,12 @@ pub(crate) async fn check_permissions(
             PermissionReply::NoResponse(_) | PermissionReply::AuthenticationFailed
         );
 
-        // If Kafka does not respond this time, the last response still counts. The probe reports
-        // that Kafka is unreachable.
+        // If Kafka does not respond this time, keep the result of the last check. The probe already
+        // reports that Kafka is unreachable.
         if responded || !known {
             let problem = match needed {
-                // The probes report what they may not read.
+                // A node that only reads needs no permission to change Kafka. The probes report
+                // missing permissions to read.
                 AccessMode::ReadOnly => PermissionProblem::default(),
                 AccessMode::ReadWrite => PermissionProblem {
                     text: reply.problem(current_mode),

@@ -53,7 +53,8 @@ pub(crate) fn log_records(
 }
 
 async fn log_record(committed: &Arc<CommittedRecord>) {
-    // A decision can name many topics, and its failover needs the runtime's threads just now.
+    // Format the line on another thread. A decision can name many topics, and the failover that it
+    // starts needs the runtime's threads right now.
     let shared = Arc::clone(committed);
     let wording = tokio::task::spawn_blocking(move || render::record_log_line(&shared.record));
     // If the wording panics, the fields still identify the record.

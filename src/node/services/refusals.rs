@@ -1,4 +1,5 @@
-//! Passes refused requests to the controller, so seldom that strangers cannot fill a disk.
+//! Reports refused requests to the controller, which writes them to the audit log. It reports them
+//! in batches, so that strangers cannot fill the disk by sending requests.
 
 use std::time::Duration;
 
@@ -7,17 +8,20 @@ use tokio::sync::{mpsc, oneshot};
 use crate::server::refusals::RefusalCounter;
 use tanist_model::operator::access::Refusals;
 
-/// A single refusal should show at once.
+/// The shortest time between two reports of refused requests. It is short, so that a single refusal
+/// shows in the audit log at once.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-/// A node that is killed loses the refusals of one interval.
+/// The longest time between two reports of refused requests. A node that is killed loses the
+/// refusals that it has not reported yet.
 const INTERVAL_MAX: Duration = Duration::from_mins(10);
 
-/// The interval is short again only after this time without a refusal. Otherwise, a stranger who
-/// pauses between requests would get a record for each of them.
+/// The interval between reports returns to its minimum only after this time without a refusal.
+/// Otherwise, a stranger who pauses between requests would cause an audit record for each of them.
 const QUIET_MIN: Duration = Duration::from_hours(1);
 
-/// Enough for a report, a decision round and a commit.
+/// How long a stopping node waits until its last refusals are recorded. This is enough for a
+/// report, a decision round and a Raft commit.
 const LAST_RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` completes, and then waits until the trio has recorded the last refusals.
@@ -34,7 +38,8 @@ pub(crate) async fn report_refusals(
         let refusals = counter.take();
         let count = refusals.total();
         if count > 0 {
-            // Without a majority, this line is the only trace.
+            // If the trio has no majority, no audit record is written, and this log line is the
+            // only trace.
             tracing::info!(count, "this node has refused requests");
             let (confirm, recorded) = oneshot::channel();
             last_recorded = Some(recorded);
@@ -44,7 +49,8 @@ pub(crate) async fn report_refusals(
 
         if is_stopping {
             if let Some(recorded) = last_recorded {
-                // Without a majority, nothing is recorded, and the node must still stop.
+                // Wait only for a limited time. If the trio has no majority, nothing is recorded,
+                // and the node must still stop.
                 let _ = tokio::time::timeout(LAST_RECORD_TIMEOUT, recorded).await;
             }
             return;
@@ -53,7 +59,7 @@ pub(crate) async fn report_refusals(
     }
 }
 
-/// The time between two records, which doubles with each of them.
+/// The time between two audit records about refused requests. It doubles after each record.
 struct Pace {
     interval: Duration,
     quiet_for: Duration,

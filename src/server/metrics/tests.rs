@@ -464,7 +464,7 @@ fn topics_have_the_metrics_of_kafka_exporter() {
     .assert_eq(&of_topics);
 }
 
-/// Writes the table from the page itself.
+/// Generates the table of metrics in the documentation from the text of `/metrics`.
 #[test]
 fn all_metrics_are_documented() {
     let page = page(TextFormat::Prometheus);

@@ -26,7 +26,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::{Text, actions, render};
 
-/// The list of ended alerts comes from so many audit records.
+/// The list of ended alerts is built from this many of the newest audit records.
 const RECORDS_MAX: u32 = 200;
 
 const TIMEOUTS_COLUMNS: u16 = 100;
@@ -35,7 +35,8 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let advise = site.ask(RequestBody::Change(ChangeCommand::Advise));
     let (risks, advice) = tokio::join!(cluster::risks(site), advise);
     let advice = match advice {
-        // During an incident, people should not move other leaders.
+        // Show advice only while no incident is open. During an incident, people should not move
+        // other leaders.
         OperatorResponse::Advice(view) if status.incidents.is_empty() => Some(view),
         _ => None,
     };
@@ -75,7 +76,8 @@ fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'st
             .count()
     };
     match (count(AlertLevel::Page), count(AlertLevel::Ticket)) {
-        // An alert waits some seconds, because most failures end by themselves.
+        // Clients are affected, but there is no alert yet. An alert begins only after some seconds,
+        // because most failures end by themselves.
         (0, _) if !status.impacts.is_empty() => (
             Sign::Bad,
             "Clients notice a failure.".to_owned(),
@@ -130,8 +132,8 @@ fn open(alerts: &[&Notification], now_wall_ms: u64, visitor: &Visitor) -> Markup
     }
 }
 
-/// Returns the details of an alert. If the last line only leads to its incident, the button beside
-/// it does that.
+/// Returns the details of an alert. Leaves out the last line if it only points to the incident,
+/// because the page shows a button for that.
 fn details(alert: &Notification) -> Vec<Text> {
     let mut details = AlertText::of(alert).details;
     let incident = alert.incident.map(actions::why);
@@ -151,7 +153,8 @@ async fn ended(site: &Site, status: &StatusView) -> Markup {
     let mut ended: Vec<(u64, &Notification)> = Vec::new();
     for entry in &entries {
         match &entry.record.body {
-            // Its last state only says that the cause is gone.
+            // Keep the first version of each alert that has its highest level. The last version
+            // only says that the cause is gone.
             Body::Alert { alert } => {
                 let known = last.entry(&alert.key).or_insert(alert);
                 *known = if known.level < alert.level {
@@ -221,7 +224,7 @@ fn risks(view: Option<&RisksView>, visitor: &Visitor) -> Markup {
     }
 }
 
-/// Leads to the partitions that a risk counts.
+/// Returns links to the topics or partitions that a risk is about.
 fn counted(risk: &Risk) -> Markup {
     let link = |query| html! { a href=(partitions::address(&query)) { "Show the partitions" } };
     let links = match risk {
@@ -324,7 +327,8 @@ fn losses(view: Option<&RisksView>, status: &StatusView) -> Markup {
     }
 }
 
-/// Names some topics that stop.
+/// Names some of the topics that would be offline or below `min.insync.replicas` after this
+/// failure.
 fn topics(forecast: &FailureForecast) -> Markup {
     const NAMED_MAX: usize = 5;
     let names: BTreeSet<&String> = forecast

@@ -98,7 +98,8 @@ fn back(attempt: &Attempt, label: &str) -> Markup {
     html! { a.button href=(attempt.back) { (label) } }
 }
 
-/// "Try again" repeats the request if the reason can pass. Otherwise, it leads back to the form.
+/// Shows why a request was refused. If the reason is temporary (`can_pass`), the button "Try again"
+/// repeats the request. Otherwise, the button leads back to the form.
 fn refusal(site: &Site, why: &Text, attempt: &Attempt, can_pass: bool) -> Markup {
     let actions = match &attempt.request {
         Some(request) if can_pass => {

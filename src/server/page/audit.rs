@@ -224,7 +224,8 @@ pub(super) fn export_csv(site: Site, search: &Search) -> Response {
     (headers, Body::from_stream(lines)).into_response()
 }
 
-/// Sends the whole audit log as `tanist audit export` prints it. Without an error, it is complete.
+/// Sends the whole audit log as `tanist audit export` prints it. If the download ends without an
+/// error, the export is complete.
 pub(super) async fn export(site: Site) -> Response {
     let (lines, next) = match read_on(&site, RecordIndex(1)).await {
         Ok(first) => first,

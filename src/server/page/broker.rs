@@ -35,7 +35,7 @@ use tanist_text::render::sentences::problem;
 pub(super) const HISTORY: Duration = Duration::from_secs(7 * 86_400);
 const HISTORY_ROWS_MAX: usize = 15;
 
-/// The hours that one can choose for planned work.
+/// The lengths of a maintenance, in hours, that the page offers.
 const MAINTENANCE_HOURS: [u64; 3] = [2, 8, 24];
 
 pub(super) async fn page(
@@ -243,7 +243,8 @@ fn seen(broker: &BrokerView, status: &StatusView) -> Markup {
     }
 }
 
-/// The page refreshes once a second, so more digits would only flicker.
+/// Rounds a time down to whole seconds. The page refreshes once a second, so more digits would only
+/// flicker.
 fn in_seconds(time: Duration) -> Duration {
     Duration::from_secs(time.as_secs())
 }

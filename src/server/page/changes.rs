@@ -347,8 +347,9 @@ fn reject(visitor: &Visitor, change: ChangeId, label: &str) -> Markup {
     with_reason(visitor, &request, "/change/reject/reason", label)
 }
 
-/// Kafka can remove neither partitions nor, without losing records, topics. Settings of Tanist have
-/// a page of their own. A recovery is final.
+/// Returns whether the page offers to undo a change. Kafka cannot remove added partitions, and
+/// deleting a created topic would lose records. Tanist's own settings are reset on their own page,
+/// and a recovery is final.
 fn can_be_undone(request: &ChangeRequest) -> bool {
     !matches!(
         request,

@@ -15,24 +15,26 @@ use tanist_model::operator::request::RequestBody;
 use tanist_text::render::answer::trends as text;
 use tanist_text::render::{self, sentences};
 
-/// The numbers of points that a chart can show. After a start, a shorter time axis leaves less of
-/// it empty.
+/// The widths that a chart can have, in points. Soon after the node's start there is little data,
+/// and a narrower chart leaves less of its time axis empty.
 const WIDTHS: [usize; 3] = [20, 60, POINTS];
 
 /// The height of a chart in its own coordinates. One point is 1 wide.
 const HEIGHT: u64 = 100;
 
-/// The line in a row joins this many points, so that a list of 200 groups stays small.
+/// The small chart in a row of a list has at most this many points, so that a page with 200 groups
+/// stays small.
 const SMALL_LINE_POINTS_MAX: usize = 30;
 
-/// More marks could not be told apart. Those about the page's own broker or topic come first, then
-/// the newest ones.
+/// A chart marks at most this many incidents and changes, because more could not be told apart.
+/// Marks about the page's own broker or topic are preferred, then the newest ones.
 const MARKS_MAX: usize = 8;
 
-/// Enough for a rolling restart of a large cluster.
+/// How many incidents are requested for the marks of a chart. This is enough for a rolling restart
+/// of a large cluster.
 const INCIDENTS_MAX: u32 = 100;
 
-/// An incident or a change.
+/// An incident or a change that is marked on the time axis of a chart.
 struct Mark {
     wall_ms: u64,
     /// The class that gives it its colour and its shape.
@@ -92,8 +94,8 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
     } }
 }
 
-/// Returns the incidents of the last hour, the changes that Tanist has carried out, and those of
-/// topics, also by other tools.
+/// Returns the marks for the time axis: the incidents of the last hour, the changes that Tanist has
+/// started, and the recorded changes of topics, including those made with other tools.
 async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
     let (broker, topic) = match query {
         TrendQuery::Broker(broker) => (Some(*broker), None),
@@ -166,7 +168,8 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
             )
         });
 
-        // A change can have many events, and the chart cannot tell those of one point apart.
+        // Keep one event for each point of the chart. A change can have many events, and their
+        // marks would overlap.
         view.events.dedup_by_key(|event| event.wall_ms / STEP_MS);
         let rows = view.events.iter().zip(render::event_rows(&view));
         marks.extend(rows.map(|(event, (_, text))| Mark {
@@ -239,8 +242,8 @@ pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
     }
 }
 
-/// Returns the value at the top of a chart. Values that are normal stay near the bottom, so that
-/// noise does not alarm.
+/// Returns the value at the top of a chart's vertical axis. Each measure has a minimum for it, so
+/// that normal values stay near the bottom and noise does not look alarming.
 fn top_of(trend: &Trend) -> u32 {
     let lowest = match trend.measure {
         Measure::LagSeconds => 60,
@@ -268,8 +271,8 @@ fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, Strin
             continue;
         };
 
-        // Each point stands at the end of its 30 s. A flat piece after the newest one would look
-        // like a turn for the better.
+        // Draw each point at the end of its 30 s, so that the line ends with the newest value. A
+        // flat piece after that value would look as if a rising trend had stopped.
         let corners: Vec<String> = run
             .iter()
             .map(|(x, point)| format!("{} {}", x + 1, height(point)))

@@ -1,5 +1,5 @@
-//! The page `Chat`: the conversation of `tanist chat`. The form itself remembers it, so the node
-//! needs no sessions.
+//! The page `Chat`, which works like `tanist chat`. The conversation is kept in a hidden field of
+//! the form, so the node stores nothing between requests.
 
 use std::convert::Infallible;
 use std::io;
@@ -30,10 +30,12 @@ use tanist_text::render::Style;
 /// The width of the answers.
 const ANSWER_COLUMNS: u16 = 90;
 
-/// Longer texts are no sentences, and each page would send them again.
+/// The limit of characters in one chat message. A question needs fewer, and the form would send a
+/// longer text again with every later message.
 const SAID_CHARS_MAX: usize = 1000;
 
-/// The form sends the whole conversation each time, with up to three bytes for each of these.
+/// The size limit of a conversation as JSON. The form sends the whole conversation with each
+/// message, and URL encoding can turn one byte into three.
 const TALK_BYTES_MAX: usize = CONVERSATION_BYTES_MAX / 4;
 
 /// Marks the place of the newest answer in the page. No text can contain it, because `<` is
@@ -91,8 +93,8 @@ pub(super) async fn say(
         other => return PageError::Unanswered(Box::new(other)).into_response(),
     };
 
-    // Browsers show a page while it arrives. So the answer follows the part before it word by word,
-    // also without JavaScript.
+    // Browsers show a page while it arrives. So send the page up to the place of the answer first,
+    // and then the answer word by word. This works without JavaScript.
     let (sender, parts) = mpsc::unbounded();
     let answer = async move {
         let halves = |talk: &Talk| {
@@ -178,8 +180,8 @@ impl io::Write for GrowingAnswer {
 }
 
 impl Talk {
-    /// Reads the conversation from a form. A page can only send back what this node has written
-    /// into it.
+    /// Reads the conversation from a form. Returns `None` if its signature is wrong, so that a
+    /// browser can only send back what this node has written.
     fn open(body: &str, seal: &Key) -> Option<Self> {
         let talk = forms::field(body, "talk")?;
         let tag = hex::decode(forms::field(body, "seal")?).ok()?;

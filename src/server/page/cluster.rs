@@ -32,7 +32,7 @@ use tanist_text::render::formatting::join_commas;
 use tanist_text::render::sentences::finding_label;
 use tanist_text::render::{self, Overview, Urgency};
 
-/// From so many brokers on, the cards are smaller.
+/// With more brokers than this, the page shows a smaller card for each.
 const FULL_CARDS_MAX: usize = 12;
 
 /// What the page shows. A part that the node does not know is `None`.
@@ -84,7 +84,8 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     ];
 
     if status.is_single_node() {
-        // People must know it before they trust the rest of the page.
+        // Show near the top what Kafka hides from this node. People must know that before they
+        // trust the rest of the page.
         parts.insert(
             1,
             single_node::hidden(site, status, partitions.map(|counts| counts.partitions)),
@@ -147,7 +148,8 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             "Not known: this node has no current metadata from Kafka.".to_owned(),
             "Nothing yet.",
         ),
-        // Without a trio leader, Tanist opens no incidents.
+        // Without a trio leader, Tanist opens no incidents. So name the brokers that this node
+        // cannot reach.
         _ if data.status.quorum == Quorum::Lost && !silent.is_empty() => (
             format!(
                 "{} cannot reach {}.",
@@ -369,7 +371,8 @@ fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
         .max()
         .unwrap_or_default();
 
-    // The last reading of such a broker is from before its failure.
+    // Hide the traffic of a broker that is unreachable or has a stalled disk. Its last reading is
+    // from before the failure.
     let is_stale = broker.unreachable || broker.finding == Some(FindingKind::DiskStalled);
     let current_bytes_per_s = if is_stale {
         None
@@ -428,7 +431,8 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
 
 /// Shows how each node sees a broker, always in the order of the nodes.
 fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
-    // What a lost node saw last may be wrong by now.
+    // Ignore a node that no longer sends reports, because its last view of the broker may be wrong
+    // by now.
     let seen = |node: &NodeView| {
         if !node.is_heard() {
             return None;

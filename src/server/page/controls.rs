@@ -16,13 +16,14 @@ enum Control {
     Button { request: RequestBody, label: String },
 }
 
-/// Returns a text with a link or a button for each action. If the visitor may not send its request,
-/// it stays a command.
+/// Renders a text, with a link or a button for each command that it suggests. A command stays plain
+/// text if the visitor may not send its request.
 pub(super) fn with_controls(text: &Text, visitor: &Visitor) -> Markup {
     let mut pieces = Vec::new();
     let mut follows_button = false;
     for part in text.unquoted_parts() {
-        // A button ends a sentence by itself.
+        // Drop a full stop or semicolon after a button, because the button already ends the
+        // sentence.
         let marks: &[char] = if std::mem::take(&mut follows_button) {
             &['.', ';']
         } else {
@@ -44,7 +45,7 @@ pub(super) fn with_controls(text: &Text, visitor: &Visitor) -> Markup {
     html! { @for piece in pieces { (piece) } }
 }
 
-/// Returns words, with what stands between backticks as code.
+/// Renders text, and formats the parts between backticks as code.
 pub(super) fn with_code(words: &str) -> Markup {
     let has_pairs = words.matches('`').count().is_multiple_of(2);
     html! {
@@ -114,7 +115,8 @@ fn control(request: RequestBody) -> Option<Control> {
             let incident = question.incident?;
             return link(&format!("/incidents/{incident}"), &incident.to_string());
         }
-        // These need a reason, which its page asks for.
+        // Link to the page of the change instead of showing a button. Pausing and rejecting need a
+        // reason, and that page asks for it.
         RequestBody::Change(
             ChangeCommand::Show { change }
             | ChangeCommand::Pause { change, .. }

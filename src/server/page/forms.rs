@@ -21,7 +21,7 @@ use tanist_model::operator::request::RequestBody;
 /// What a form has sent. The page with the answer can send it again.
 #[derive(Debug, Clone)]
 pub(super) struct Attempt {
-    /// `None` if it must not be repeated.
+    /// The request that the form has sent. `None` if it must not be repeated.
     pub(super) request: Option<RequestBody>,
     /// The [`fingerprint`] of the plan that the person has seen, and approves together with the
     /// request.
@@ -61,8 +61,8 @@ impl Attempt {
 /// Identifies what a plan does and risks. Leaves out the estimates of bytes and time, which change
 /// with each reading.
 ///
-/// It covers the broken house rules, so that a person approves against one only after they have
-/// seen it.
+/// The fingerprint includes the house rules that the plan breaks. So a person can approve a plan
+/// that breaks a rule only after they have seen that.
 pub(super) fn fingerprint(ChangeView { plan, review, .. }: &ChangeView) -> String {
     let broken: Vec<_> = review.iter().flat_map(|review| review.broken()).collect();
     let json =
@@ -70,8 +70,8 @@ pub(super) fn fingerprint(ChangeView { plan, review, .. }: &ChangeView) -> Strin
     hex::encode(Sha256::digest(json))
 }
 
-/// Sends the request of a form. Then the browser returns to the page with the form, unless the
-/// answer says more.
+/// Sends the request of a form. If the answer only confirms the request, the browser returns to the
+/// page with the form. Otherwise, it shows the answer.
 pub(super) async fn send(
     State(server): State<Server>,
     Extension(visitor): Sender,
@@ -119,7 +119,8 @@ pub(super) async fn carry_out(
         && let (Some(change), ChangeStatus::AwaitingApproval { .. }) =
             (view.summary.id, &view.summary.status)
     {
-        // Tanist has planned the change again, and a person approves only what they have seen.
+        // Tanist has planned the change again. If the new plan differs from the one that the person
+        // has seen, show it instead of approving it.
         if fingerprint(view) != *seen_plan {
             return answer::show(site, &answer, &attempt).await;
         }
@@ -144,8 +145,8 @@ pub(super) async fn carry_out(
     }
 }
 
-/// Returns whether a form stands on a page of this node. Otherwise, any web site could send
-/// requests in the name of its visitors.
+/// Returns whether a form was sent from a page of this node. Without this check, any web site could
+/// send requests in the name of its visitors (cross-site request forgery).
 pub(crate) fn is_own(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let origin = text(ORIGIN)
@@ -167,8 +168,9 @@ pub(crate) fn field(text: &str, name: &str) -> Option<String> {
         .map(|(_, value)| value.trim().to_owned())
 }
 
-/// Returns the address of the page with the form. A page with an answer has none, and names the
-/// page before it.
+/// Returns the address to which the browser goes back after a form, usually the `Referer`. A page
+/// that shows an answer cannot be opened again, so its forms name the page before it in the field
+/// `back`.
 fn page_of(headers: &HeaderMap, body: &str) -> String {
     let page =
         field(body, "back").or_else(|| Some(headers.get(REFERER)?.to_str().ok()?.to_owned()));

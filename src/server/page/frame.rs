@@ -32,7 +32,7 @@ pub(super) enum Tab {
     Changes,
     WhatIf,
     Chat,
-    /// This one and the next are at the bottom of each page.
+    /// `Topics` and `Settings` are linked in the footer of each page.
     Topics,
     Settings,
 }
@@ -52,7 +52,7 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
         script src="/tanist.js" defer {}
         (header(page.tab, status, site))
         main.page id="main" data-live=[address] { @for part in &page.parts { (part) } }
-        // Buttons within sentences send this form.
+        // Buttons inside sentences submit this hidden form, because HTML allows no form there.
         form id="do" method="post" action="/do" hidden {}
         footer.foot {
             p {
@@ -91,7 +91,7 @@ pub(crate) fn document(title: &Markup, content: &Markup) -> Markup {
     }
 }
 
-/// A page that only says why there is no other one.
+/// An error page that says why the requested page cannot be shown.
 pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
     let (first, more) = why.trim_end().split_once('\n').unwrap_or((why, ""));
     let content = html! {
@@ -114,7 +114,8 @@ pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
         .into_response()
 }
 
-/// A browser tab shows only the beginning, so the state comes first.
+/// Returns the title of a page. The state comes before the cluster's name, because a browser tab
+/// shows only the beginning.
 pub(super) fn title(state: &str, status: &StatusView, site: &Site) -> Markup {
     html! { title { (state) " | " (cluster_name(status, site)) } }
 }

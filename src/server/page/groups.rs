@@ -19,8 +19,8 @@ use tanist_text::render::{self, Style};
 
 /// Returns the page of the group with this name, or of all groups.
 ///
-/// It has the same parts whatever the answer is, so that an open page says so if its group is
-/// deleted.
+/// The page has the same parts even if the group is not found. Live updates only replace existing
+/// parts, and an open page must be able to say that its group was deleted.
 pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
     let query = GroupQuery {
         name: name.map(str::to_owned),
@@ -101,7 +101,7 @@ pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
     } } }
 }
 
-/// The error says why there is no answer.
+/// Asks the node about consumer groups. An error is the text that says why there is no answer.
 async fn ask(site: &Site, query: GroupQuery) -> Result<Box<GroupsView>, Text> {
     match site.ask(RequestBody::Groups(query)).await {
         OperatorResponse::Groups(view) => Ok(view),
@@ -151,7 +151,8 @@ fn search() -> Markup {
 async fn list(site: &Site, view: &GroupsView) -> Markup {
     let now = view.read_wall_ms;
     let visitor = &site.visitor;
-    // The trends are those of whole groups, so they would contradict the lag in one topic.
+    // Show no trends if the list is limited to a topic. A trend covers all topics of a group, so it
+    // would contradict the lag in its row.
     let names = view.groups.iter().map(|group| group.name.clone()).collect();
     let trends = if view.query.topics.is_empty() {
         chart::ask(site, TrendQuery::Groups(names)).await

@@ -1,5 +1,5 @@
-//! The page `Incidents`: the one that hurts now or that a link names, and the list of all earlier
-//! ones.
+//! The page `Incidents`: the incident that a link names, or else the current or newest one, and the
+//! list of earlier incidents.
 
 use std::time::Duration;
 
@@ -36,7 +36,8 @@ use tanist_text::render::{
 const LISTED_SINCE: Duration = Duration::from_secs(365 * 86_400);
 const LISTED_MAX: u32 = 20;
 
-/// A failover has fewer than ten audit records. Later ones mostly repeat why Tanist waits.
+/// The limit of audit records in each query for an incident's page. A failover has fewer than ten,
+/// and later ones mostly repeat why Tanist waits.
 const RECORDS_MAX: u32 = 200;
 
 pub(super) async fn page(
@@ -116,7 +117,8 @@ async fn story(
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
 
-    // The last ones contain the last failure, and say whether the incident has ended.
+    // Also read the incident's newest records. They contain the last failure, and say whether the
+    // incident has ended.
     let newest = RequestBody::AuditList(Box::new(AuditSearch {
         incident: Some(id),
         ..AuditSearch::newest(RECORDS_MAX)
@@ -132,8 +134,8 @@ async fn story(
         entries.sort_by_key(|entry| entry.index);
     }
 
-    // Other incidents can move the same partitions. An incident has the number of its first audit
-    // record.
+    // Also read the records that follow the start of this incident, because other incidents can
+    // move the same partitions. An incident's ID is the index of its first audit record.
     let since = RequestBody::AuditList(Box::new(AuditSearch {
         from: Some(RecordIndex(id.0)),
         ..AuditSearch::newest(RECORDS_MAX)
@@ -267,14 +269,16 @@ fn race(story: &IncidentStory) -> Markup {
         ),
     };
 
-    // Clients that wait for their own timeouts gain nothing.
+    // Show no gain if the broker left its connections open. Its clients then waited for their own
+    // timeouts, however fast the failover was.
     let gain = if cost.left_clients_waiting {
         None
     } else {
         gain
     };
 
-    // If replicas are missing, Tanist is no better.
+    // Do not compare with Kafka alone if some partitions had too few working replicas. No new
+    // leader could help them, so Tanist is no faster.
     let alone = if cost.beyond_help == 0 {
         cost.kafka_alone
     } else {
@@ -331,9 +335,9 @@ struct Share {
     time: Duration,
 }
 
-/// Divides the time without writes by what clients waited for. Only the stages of the failover
-/// count as Tanist's. `beyond_help` is the number of partitions that had too few replicas for any
-/// new leader to help.
+/// Splits the time without writes by whom clients waited for: Tanist, a person, Kafka or a repair.
+/// Only the stages of the failover are attributed to Tanist. `beyond_help` is the number of
+/// partitions that had too few replicas for any new leader to help.
 fn shares(stages: &[Stage], total: Duration, beyond_help: u32) -> Vec<Share> {
     let mut tanist = Duration::ZERO;
     let mut person = Duration::ZERO;
@@ -351,7 +355,8 @@ fn shares(stages: &[Stage], total: Duration, beyond_help: u32) -> Vec<Share> {
         last = last.max(after);
     }
 
-    // A forecast has no stages, and neither has a broker that another incident's plan has replaced.
+    // Name the time that no stage covers. There are no stages at all in a forecast, or if another
+    // incident's plan has failed this broker over.
     let (rest, class) = match (stages, beyond_help) {
         ([], 0) => ("Failover", "did"),
         ([], _) => ("Failover and wait for a repair", "lost"),
@@ -455,7 +460,8 @@ pub(crate) struct Scale {
 impl Scale {
     /// Returns the smallest scale on which all times fit.
     fn of(times: &[Option<Outage>]) -> Self {
-        // Without an end, the bar fills the scale, so Tanist's must be short.
+        // An outage without an end is drawn across the whole scale. Treat it as 10 s, so that
+        // Tanist's bar stays short beside it.
         let longest = times
             .iter()
             .flatten()
@@ -553,7 +559,7 @@ fn details(story: &IncidentStory) -> Markup {
     }
 }
 
-/// Says who is affected.
+/// Names the consumer groups that read the topics which an incident has affected.
 fn consumer_groups(answer: OperatorResponse) -> Markup {
     html! { section.part id="groups" { @if let OperatorResponse::Groups(view) = answer {
         header { h2 { "Consumer groups that read the affected topics" } }
@@ -641,7 +647,7 @@ fn incidents(view: &IncidentsView, current: IncidentId) -> Markup {
     }
 }
 
-/// Before the first incident, the page shows what would happen.
+/// The page before the first incident. It shows what Tanist would do if a broker failed.
 fn without_incidents(status: &StatusView, list: &IncidentsView) -> Page {
     let session_timeout = list.session_timeout;
     let mode = match status.mode {

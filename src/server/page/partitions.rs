@@ -1,4 +1,5 @@
-//! The page `Partitions`: the partitions that a number counts or a search finds, the worst first.
+//! The page `Partitions`: the partitions that match a filter or a search, the worst first. The
+//! counts on other pages link to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -174,7 +175,7 @@ pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
     })
 }
 
-/// A number that leads to the partitions that it counts. Zero leads nowhere.
+/// Shows a count of partitions as a link to their list. Zero is not a link.
 pub(super) fn count_link(count: u32, query: &PartitionQuery) -> Markup {
     html! { @if count == 0 { "0" } @else { a.counted href=(address(query)) { (count) } } }
 }
@@ -231,7 +232,7 @@ pub(super) async fn page(
     })
 }
 
-/// Returns the topics that somebody may have meant.
+/// Returns the names of topics that are similar to a name that does not exist.
 async fn similar(site: &Site, name: &TopicName) -> Vec<String> {
     match site
         .ask(RequestBody::Partitions(PartitionQuery {

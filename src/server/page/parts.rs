@@ -87,8 +87,8 @@ fn json(request: &RequestBody) -> String {
     serde_json::to_string(request).unwrap_or_default()
 }
 
-/// Returns whether the page offers a request to the visitor. It offers to plan a change only to
-/// those who may request it.
+/// Returns whether the page offers a request to the visitor. The preview of a change is offered
+/// only to visitors who may also request that change.
 pub(super) fn may(visitor: &Visitor, request: &RequestBody) -> bool {
     match request {
         RequestBody::Change(ChangeCommand::Preview { request, .. }) => may(
@@ -196,13 +196,13 @@ pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
     }
 }
 
-/// The shape for what a node sees.
+/// The icon that shows whether a node can reach a broker.
 pub(super) fn dot(seen: Option<Reachability>) -> Markup {
     let (shape, _) = view(seen);
     html! { svg class={ "view " (shape) } aria-hidden="true" { use href={ "#" (shape) } {} } }
 }
 
-/// Returns the shape and the word for what a node sees.
+/// Returns the name of the icon and the word that show whether a node can reach a broker.
 pub(super) fn view(seen: Option<Reachability>) -> (&'static str, &'static str) {
     match seen {
         Some(Reachability::Reachable | Reachability::Recovering) => ("reachable", "reachable"),
@@ -223,8 +223,8 @@ pub(super) fn text(text: &str) -> Markup {
     html! { pre.text { (linked(text.trim_end())) } }
 }
 
-/// Words with a link at each ID of a broker, an incident or a change. IDs have a fixed form,
-/// whatever the sentence is.
+/// Renders text, with a link at each ID of a broker, an incident or a change. The IDs are
+/// recognised by their form, such as `b2` or `inc-17`.
 pub(super) fn linked(text: &str) -> Markup {
     let is_part_of_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     html! {

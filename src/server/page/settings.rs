@@ -19,7 +19,7 @@ use tanist_model::settings::changeable::{HOUSE_RULES, TANIST_SETTINGS};
 use tanist_model::settings::mode::Mode;
 use tanist_text::render::{self, Style};
 
-/// The page lists so many changes of settings.
+/// The page lists at most this many past changes of settings.
 const HISTORY_MAX: usize = 10;
 
 /// The width of the text of `tanist doctor`.

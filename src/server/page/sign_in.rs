@@ -38,8 +38,8 @@ pub(super) async fn page(
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
     }
 
-    // Only this token may stand in an address. Browsers keep addresses, and other tokens stay valid
-    // for a long time.
+    // Only the start token of `tanist watch` is accepted in a URL. Browsers keep URLs in their
+    // history, and other tokens stay valid for a long time.
     if let Some(visitor) =
         parameter(&uri, "token").and_then(|token| access.owner_of_start_token(&token))
     {
@@ -100,7 +100,8 @@ pub(super) async fn start(
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
         Ok(begun) => begun,
         Err(error) => {
-            // Strangers see this page, so only the log gets the causes.
+            // Strangers can see this page, so it shows only the outermost error. The log gets the
+            // whole chain.
             tracing::warn!(
                 error = format!("{error:#}"),
                 "cannot use the identity provider"
@@ -119,7 +120,7 @@ pub(super) async fn start(
     ([(SET_COOKIE, cookie)], Redirect::to(&page)).into_response()
 }
 
-/// Receives the person from the identity provider.
+/// Finishes a sign-in when the identity provider sends the person back to this node.
 pub(super) async fn finish(
     State(access): State<Arc<Access>>,
     ConnectInfo(client): ConnectInfo<Client>,
@@ -211,7 +212,8 @@ fn begin_session(
     }
 }
 
-/// Returns where the identity provider sends people back to. It must allow this address.
+/// Returns the URL to which the identity provider sends people back. The provider must be
+/// configured to allow this URL.
 fn callback(client: &Client, headers: &HeaderMap) -> String {
     let host = headers
         .get(HOST)
@@ -282,7 +284,7 @@ pub(super) async fn sign_out(
     with_cookie("", Duration::ZERO, &client, "/")
 }
 
-/// Returns the address of the sign-in page, which leads back to this one.
+/// Returns the address of the sign-in page. After signing in, the person is sent on to `next`.
 pub(crate) fn address(next: &str) -> String {
     format!("/sign-in?{}", encode(&[("next", next)]))
 }
@@ -312,8 +314,8 @@ fn with_cookie(session: &str, lasts: Duration, client: &Client, next: &str) -> R
         .into_response()
 }
 
-/// `Lax` sends the cookie also with links from alerts. Forms of other sites are refused by
-/// [`forms::is_own`].
+/// Returns the value of a `Set-Cookie` header. With `SameSite=Lax`, a person who follows a link in
+/// an alert stays signed in. Forms of other sites are refused by [`forms::is_own`].
 fn cookie_text(name: &str, value: &str, lasts: Duration, client: &Client) -> String {
     let secure = if client.is_encrypted { "; Secure" } else { "" };
     format!(
@@ -328,8 +330,8 @@ fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
             svg.mark aria-hidden="true" { use href="#mark" {} }
             h1 { "Sign in to Tanist" }
             (known)
-            // Without an address, the form keeps the one of this page, and with it the parameter
-            // `next`.
+            // The form has no `action`, so it posts to the address of this page and keeps the
+            // parameter `next`.
             form.part method="post" {
                 label.field { "Token "
                     input name="token" type="password" autocomplete="current-password" required

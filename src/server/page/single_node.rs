@@ -1,5 +1,5 @@
-//! What only a single node shows on the page `Cluster`: what it cannot see, and the way to
-//! automatic failover.
+//! The parts of the page `Cluster` that only a single node shows: the data that Kafka hides from
+//! the node, and the steps to set up automatic failover.
 
 use maud::{Markup, html};
 

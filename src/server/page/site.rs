@@ -35,7 +35,8 @@ pub struct Site {
     answer: Answer,
     pub(crate) visitor: Visitor,
     pub(crate) options: Arc<SiteOptions>,
-    /// While a page is built: the audit records that its answers lack. The page names them once.
+    /// Collects the missing audit records that answers report while a page is built, so that the
+    /// page mentions them only once.
     pub(super) missing: Arc<OnceLock<MissingAuditRecords>>,
 }
 
@@ -78,7 +79,8 @@ pub(super) enum Screen {
     Settings,
 }
 
-/// The parts of a page. Each has an element with an ID around it, which `tanist.js` replaces.
+/// The content of a page. Each part is an element with an ID, by which `tanist.js` replaces it in a
+/// live update.
 pub(super) struct Page {
     /// The state in a few words. A browser tab shows only its beginning.
     pub(crate) title: String,
@@ -97,7 +99,7 @@ pub(super) struct FramedPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PageError {
     NotFound,
-    /// The node's answer to the question.
+    /// The node did not return the data for the page. Contains its response.
     Unanswered(Box<OperatorResponse>),
 }
 
@@ -237,8 +239,8 @@ pub(super) fn parameter(uri: &Uri, name: &str) -> Option<String> {
 }
 
 impl FramedPage {
-    /// Returns the whole page. `address` is where the script gets the updates from, if there are
-    /// any.
+    /// Returns the whole page as HTML. The page's script gets live updates from `address`. With
+    /// `None`, the page is not updated.
     pub(super) fn html(&self, address: Option<&str>) -> String {
         frame::html(&self.page, &self.status, &self.site, address).into_string()
     }

@@ -35,7 +35,7 @@ const TOPICS: i32 = 4000;
 const PARTITIONS_PER_TOPIC: i32 = 50;
 const NOW: Timestamp = Timestamp(60_000_000);
 
-/// A page must not be larger than the start pages of many web sites.
+/// The size limit of a page in these tests. Many web sites have a start page of this size.
 const PAGE_BYTES_MAX: usize = 500_000;
 
 fn rack(broker: i32) -> Option<Rack> {

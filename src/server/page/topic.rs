@@ -45,7 +45,7 @@ pub(super) async fn page(
         chart::last_hour(site, TrendQuery::Topic(name.clone())),
     );
 
-    // The largest topics are listed.
+    // The capacity answer lists only the largest topics, so this topic's size may be unknown.
     let topics = if let OperatorResponse::Capacity(view) = capacity {
         view.topics
     } else {
@@ -77,7 +77,8 @@ pub(super) async fn page(
     })
 }
 
-/// Searches for the name if no topic has it. It may be a partition, or a part of a name.
+/// Returns the page of the topic `name`. If there is no such topic, searches for the name instead,
+/// because it may be a partition or a part of a topic's name.
 pub(super) async fn page_or_search(
     site: &Site,
     status: &StatusView,
@@ -164,7 +165,8 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
         .unwrap_or(1);
     let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
 
-    // The plan warns that consumer groups and transactions depend on such a topic.
+    // Allow the change for an internal topic too. Its plan warns that consumer groups and
+    // transactions depend on the topic.
     let internal = name.looks_internal();
     let plan = |request| RequestBody::Change(ChangeCommand::preview(request));
     let factor = plan(ChangeRequest::Replicas {

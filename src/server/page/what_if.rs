@@ -91,7 +91,7 @@ pub(super) async fn page(
     })
 }
 
-/// The question as a sentence.
+/// The form in which people choose a failure. It reads as a sentence that begins with "What if".
 fn form(question: &WhatIf, status: &StatusView) -> Markup {
     let racks = status
         .brokers
@@ -238,7 +238,8 @@ fn single_failures(view: &SingleFailuresView, visitor: &Visitor) -> Vec<Markup> 
     ]
 }
 
-/// `name` shows the first cell of a row.
+/// Renders a table with the column headings `names`. The function `name` renders the first cell of
+/// each row.
 fn table<const COLUMNS: usize>(
     names: &[&str; COLUMNS],
     rows: Vec<[String; COLUMNS]>,

@@ -147,7 +147,8 @@ async fn people_sign_in_with_a_token_that_no_script_can_read() {
         send(&node, ELSEWHERE, post("/do").header(COOKIE, cookie), PAUSE).await;
     assert_eq!((status, location.as_str()), (StatusCode::SEE_OTHER, "/"));
 
-    // Another program may have copied the cookie.
+    // Another program may have copied the cookie. So the cookie must not contain the token, and
+    // must stop working after signing out.
     assert!(!cookie.contains(&token));
     send(
         &node,
@@ -345,7 +346,7 @@ async fn refusals_are_counted_without_any_text_of_the_client() {
             .header("X-Forwarded-For", "203.0.113.9");
         send(&node, ELSEWHERE, request, r#"{"reason":"x"}"#).await;
     }
-    // This only leads to the page for signing in.
+    // This request is only redirected to the sign-in page, and is not counted as a refusal.
     send(&node, ELSEWHERE, get("/"), "").await;
 
     let login = serde_json::json!({ "kind": "token", "address": "192.0.2.1" });

@@ -49,7 +49,7 @@ impl HistoryReader {
             .opened_in(period, first, incidents_max.saturating_add(1))
             .await?;
 
-        // An incident from before can have failed again in the period.
+        // Also list incidents that were opened earlier, if their broker failed again in the period.
         let again = scan
             .entries
             .iter()
@@ -87,7 +87,9 @@ impl HistoryReader {
 
         let mut unknown = Vec::new();
         for (_, gap) in self.unknown_periods().await? {
-            // The first stored version of such a paging alert does not show when it was sent.
+            // If incidents are left out because they began in a gap, also leave out the paging
+            // alerts that began in this gap. The oldest stored version of such an alert does not
+            // show when it was sent.
             if !left_out.is_empty() {
                 pages.retain(|page| !gap.contains(page.began_wall_ms));
             }
@@ -102,7 +104,8 @@ impl HistoryReader {
                 unknown.push(gap);
             }
         }
-        // Gaps that follow each other have the same period.
+        // Adjacent gaps lie between the same two stored records, and so have the same period. List
+        // it once.
         unknown.dedup();
 
         let view = IncidentsView {
@@ -133,7 +136,8 @@ impl HistoryReader {
     ) -> Result<BTreeSet<IncidentId>, AuditError> {
         let gaps = self.store.gaps().await?;
 
-        // An incident has the number of its first record. Changes have none of these records.
+        // An incident's ID is the index of its first record. Changes use the same kind of ID, so
+        // look only at the kinds of records that changes never have.
         Ok(scanned
             .iter()
             .map(|entry| &entry.record)
@@ -152,8 +156,9 @@ impl HistoryReader {
             .collect())
     }
 
-    /// Returns the alerts about lost records, and all audit records of recoveries. They belong to
-    /// no incident of a broker, but count for its losses.
+    /// Returns the alerts about lost Kafka records, and all audit records of partition recoveries.
+    /// These are not part of a broker's incident, but are needed to tell how many records the
+    /// incident has lost.
     async fn records_about_losses(
         &self,
         scanned: &[AuditEntry],
@@ -174,8 +179,10 @@ impl HistoryReader {
         Ok(entries)
     }
 
-    /// Returns further records that count for an incident: those of a plan that it shares, and all
-    /// of its time if the search has not reached back that far.
+    /// Returns the audit records that an incident's summary needs besides its `own` ones. If its
+    /// broker was failed over by another incident's plan, these are the records of that incident.
+    /// If the incident began before `scanned_from`, they are also the records that were written
+    /// while it lasted.
     async fn unscanned_records(
         &self,
         own: &[AuditEntry],
@@ -231,7 +238,8 @@ impl HistoryReader {
                 if opening.index < first || ids.len() >= count_max {
                     return Ok(ids);
                 }
-                // Changes have IDs of the same kind.
+                // Changes have IDs of the same kind as incidents, so check that the first record
+                // opens an incident.
                 if matches!(opening.record.body, Body::IncidentOpened(_))
                     && period.contains(opening.record.wall_ms)
                 {

@@ -23,8 +23,9 @@ const INCIDENT_RECORDS_MAX: usize = 200;
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl HistoryReader {
-    /// Lists the plans, or shows the one with the digest `wanted`. If the audit log fails, the
-    /// answer has the `active` plans and a notice, because a failover may wait for approval.
+    /// Lists the plans, or shows the one with the digest `wanted`. If the audit log cannot be read,
+    /// the answer still has the `active` plans, with a notice. One of them may be a failover that a
+    /// person must approve.
     pub(crate) async fn answer_about_plans(
         &self,
         active: Vec<PlanView>,
@@ -94,8 +95,8 @@ impl HistoryReader {
         Ok(active)
     }
 
-    /// Returns the newest doubt of the language model since the last failure, or else its newest
-    /// review.
+    /// Returns the review to show with an incident's plan. Of the reviews since the last failure,
+    /// this is the newest one that doubts the plan, or else the newest one.
     async fn deciding_review(
         &self,
         incident: IncidentId,
@@ -114,8 +115,8 @@ impl HistoryReader {
         Ok(reviews.min_by_key(|review| !review.outcome().holds()))
     }
 
-    /// Returns the newest plan of an incident, if its own decision says that the guard or the mode
-    /// has kept it back.
+    /// Returns the newest plan of an incident if it did not run, because the guard held it back or
+    /// Tanist is in mode `observe`.
     async fn unsent_plan(&self, incident: IncidentId) -> Result<Option<PlanView>, AuditError> {
         let query =
             AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);

@@ -24,8 +24,8 @@ impl HistoryReader {
             entries.extend(self.settings_record(policy, index).await?);
         }
 
-        // A decision about thousands of partitions takes many milliseconds, which the probes must
-        // not wait for.
+        // Replay on another thread. A decision about thousands of partitions takes many
+        // milliseconds, and must not delay the probes.
         let question = question.clone();
         let answer = tokio::task::spawn_blocking(move || replay::answer(&question, &entries)).await;
         Ok(answer.unwrap_or(OperatorResponse::OutcomeUnknown))

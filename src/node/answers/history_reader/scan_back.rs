@@ -6,20 +6,20 @@ use tanist_model::basics::ids::RecordIndex;
 use tanist_model::basics::input::DigestPrefix;
 use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 
-/// Limit of a search in pages of 1,000 records.
+/// A search reads at most this many pages of 1,000 records.
 const SCAN_PAGES_MAX: usize = 20;
 
 /// What a search looks for.
 ///
-/// Searching for text is much faster than parsing up to 48 KiB of JSON for each record. But the
-/// compiler cannot tell when a field gets another name, and the search would then find nothing. So
-/// all such texts are in [`Pattern::text`], and the tests below hold them against real records.
+/// Searching for text is much faster than parsing up to 48 KiB of JSON for each record. But if a
+/// field is renamed, the compiler does not notice, and the search finds nothing. So all search
+/// texts are in [`Pattern::text`], and the tests below check them against real records.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Pattern<'a> {
     Kind(BodyKind),
     /// A step of `tanist recover`.
     RecoveryStep,
-    /// A decision that knows a topic with this name.
+    /// A decision whose record contains a topic with this name.
     Topic(&'a str),
     /// A decision about the plan with this digest.
     Plan(&'a DigestPrefix),
@@ -60,7 +60,7 @@ pub(super) enum ScanUntil {
     FirstMatch,
     /// Search back to the first record.
     FirstRecord,
-    /// Stop after the page with a record from before this one.
+    /// Stop after the first page that contains a record older than this index.
     Before(RecordIndex),
 }
 

@@ -13,20 +13,23 @@ use tanist_model::operator::audit_search::AuditSearch;
 use tanist_store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter, SortOrder};
 use tanist_text::render::audit::audit_list::contains_text;
 
-/// Limits the work for one request. The answer says where to continue.
+/// A search reads at most this many pages for one request. If it stops early, the answer says where
+/// to continue.
 const SEARCHED_PAGES_MAX: usize = 25;
 
-/// What one page of the store contains for a search.
+/// The result of filtering one page of the audit log for a search.
 #[derive(Default)]
 struct FilteredPage {
-    /// The records that match, apart from broker and topic. Each has its size in bytes.
+    /// The records that match all filters except those for broker and topic, which are applied
+    /// later. Each comes with its size in bytes.
     candidates: Vec<(AuditEntry, usize)>,
     kinds: BTreeSet<String>,
     unreadable: u64,
 }
 
 impl HistoryReader {
-    /// Returns the newest records that match, or the oldest ones if the search has a first record.
+    /// Returns the newest records that match. If the search names a record to begin with, returns
+    /// the oldest matches from there on.
     pub(crate) async fn search(
         &self,
         search: &AuditSearch,
@@ -61,7 +64,8 @@ impl HistoryReader {
                 _ => None,
             };
 
-            // Parsing megabytes must not keep a thread from the tasks of a failover.
+            // Parse the page on another thread. It can have megabytes, and must not delay the tasks
+            // of a failover.
             let wanted = search.clone();
             let filtered = tokio::task::spawn_blocking(move || filter(page.links, &wanted, period))
                 .await
@@ -136,13 +140,15 @@ impl HistoryReader {
         };
 
         query.from = first.index;
-        // The last record is missing if the first one fills the page.
+        // `ends` should hold the first and the last record of the period. If the first is so large
+        // that it fills the page, the last is missing, and the query keeps its end.
         query.to = ends.get(1).map_or(query.to, |last| last.index);
         Ok(Some(query))
     }
 
     /// Returns whether a record or its incident involves the broker and the topic of the search.
-    /// Approvals and outcomes name neither. `known` keeps the result for each incident.
+    /// The incident is checked too, because approvals and outcomes name no broker or topic. `known`
+    /// caches the result for each incident.
     async fn is_involved(
         &self,
         entry: &AuditEntry,

@@ -430,7 +430,7 @@ async fn partition_is_found_by_name_in_old_records() {
 
 #[tokio::test]
 async fn question_about_old_time_shows_state_at_that_time() {
-    // Paused an hour before 1970-01-02 00:00, with more records since then than one query reader.
+    // Tanist is paused an hour before 1970-01-02 00:00. More records follow than one query reads.
     let day = 86_400_000;
     let paused = Body::Paused {
         by: Person("olga".to_owned()),
@@ -486,7 +486,8 @@ fn node_replacement_is_reported_at_every_stage() {
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Record N is from N o'clock. Record 1 has expired, record 2 is a pause, and record 4 is lost.
+/// Returns a node with six records, of which record N was written at N o'clock. Record 1 has
+/// expired, record 2 is a pause, and record 4 is lost.
 async fn node_with_gaps() -> TestNode {
     let mut records: Vec<AuditRecord> = (1..=6)
         .map(|hour| record(hour * HOUR_MS, Body::TrioLeaderElected))

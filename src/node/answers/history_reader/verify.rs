@@ -14,7 +14,9 @@ use tanist_store::audit::AuditError;
 
 const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// New records arrive within milliseconds. After this time, a missing record counts as a fault.
+/// How long a verification waits for the audit log to store records that are known to exist. New
+/// records arrive within milliseconds, so a record that is still missing then is reported as a
+/// fault.
 const HEADS_REACHED_TIMEOUT: Duration = Duration::from_secs(3);
 
 const HEAD_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -28,7 +30,8 @@ impl HistoryReader {
             return Ok(OperatorResponse::Refused(RequestRefusal::NotAdmitted));
         }
 
-        // Read the other heads first. The store must then reach at least as far.
+        // Read the copies of the head before the audit log itself. An intact log must then reach at
+        // least as far as each copy.
         let mut other_heads = self.other_heads().await;
         self.wait_for_heads(&other_heads).await?;
         other_heads.extend(given.map(|head| (HeadSource::Given, Some(head))));
@@ -65,7 +68,8 @@ impl HistoryReader {
             }
         }
 
-        // The last report of a node outlives it. It can show a fault, but confirms nothing.
+        // The last head that a disconnected node has reported is still in memory. It was compared
+        // above, because it can reveal a fault. But do not list it as a confirmation.
         let disconnected = self.disconnected_peers().await;
         for (source, head) in &mut other_heads {
             if matches!(*source, HeadSource::Peer(node) if disconnected.contains(&node)) {

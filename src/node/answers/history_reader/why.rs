@@ -76,8 +76,9 @@ impl HistoryReader {
             }
         }
 
-        // Other incidents and recoveries can have moved the partitions of the one that is told.
-        // An incident has the number of its first record.
+        // Also read the records that follow the start of the incident in question, because other
+        // incidents and recoveries can have moved its partitions. An incident's ID is the index of
+        // its first record.
         if let Some(told) = question.incident.or(incidents.last().copied())
             && !found.contains_key(&RecordIndex(told.0))
         {
@@ -93,8 +94,8 @@ impl HistoryReader {
                 .await?;
         }
 
-        // If the question also names an incident, broker or partition, the time only limits the
-        // answer.
+        // Read the records around the given time only if the question names nothing else. With an
+        // incident, a broker or a partition, the time only limits the answer.
         let only_moment = question.incident.is_none()
             && question.broker.is_none()
             && question.partition.is_none();
@@ -103,7 +104,8 @@ impl HistoryReader {
         {
             read_from = self.read_around(moment, &mut found).await?;
 
-            // A pause or an incident from before a gap may have ended in it.
+            // Ignore the records before an earlier gap. A pause or an incident that they show as
+            // open may have ended within the gap.
             if let Some(missing) = earlier_gap {
                 let first = RecordIndex(missing.0.saturating_add(1));
                 found.retain(|index, _| *index >= first);
@@ -114,7 +116,8 @@ impl HistoryReader {
         let records: Vec<(RecordIndex, AuditRecord)> = found.into_iter().collect();
         let mut explanation = render::why(question, &records, read_from, metadata, session_timeout);
 
-        // If nothing was found, the answer can be in any gap.
+        // Mention each gap after the first cited record. If the explanation cites no record,
+        // mention all gaps, because the answer can be in any of them.
         let first = explanation.cites.first().copied().unwrap_or_default();
         for (_, gap) in unknown.iter().filter(|(missing, _)| *missing >= first) {
             explanation.lines.push(render::unknown_period(*gap));
@@ -161,8 +164,8 @@ impl HistoryReader {
             return Ok(ReadFrom::START);
         };
 
-        // The records found so far belong to another time. Together with those around `moment` they
-        // would look like one continuous history.
+        // Drop the records found so far, because they belong to another time. Together with those
+        // around `moment`, they would look like one continuous history.
         let last = found.keys().next_back().copied().unwrap_or_default();
         found.clear();
         for index in [RecordIndex(1), last] {

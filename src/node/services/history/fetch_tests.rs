@@ -260,7 +260,8 @@ async fn audit_log_opens_once_its_folder_is_usable() {
     assert_eq!(opened.condition, StoreCondition::Created);
 }
 
-/// Returns a history that has received `records`. The test runs its rounds.
+/// Returns a `History` that has received `records`. It has no task: the test runs each round
+/// itself.
 async fn stepped(folder: &TempDir, records: &[CommittedRecord]) -> History {
     let (store, opened) = AuditStore::open(audit_options(folder.path(), 1), ChainHead::GENESIS)
         .await

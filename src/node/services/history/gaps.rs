@@ -13,17 +13,20 @@ use tanist_model::basics::chain::ChainHead;
 use tanist_platform::clock;
 use tanist_store::audit::{AuditError, AuditQuery, PageLimit};
 
-/// Each deletion is a record, so expired records are collected for this long.
+/// Expired records are deleted at most this often, because each deletion itself adds an audit
+/// record.
 const DELETION_INTERVAL: Duration = Duration::from_hours(24);
 
-/// New records wait while a round looks for expired ones.
+/// One round checks at most this many records for expiry, because new records cannot be stored
+/// meanwhile.
 const CHECKED_RECORDS_MAX: usize = 500;
 
 impl History {
-    /// Adds the recorded gaps that are due to the store, and deletes some of their records.
+    /// Applies the gaps that the trio leader has recorded to this node's store, and deletes a batch
+    /// of the records in them. A gap of lost records is applied only once the store has reached it.
     pub(super) async fn apply_gaps(&mut self) -> Result<(), AuditError> {
         let stored = self.store.gaps().await?;
-        // A request that timed out may have succeeded since.
+        // Read the head again, because a write that timed out may have succeeded since.
         self.head = self.store.head().await?;
 
         for gap in self.recorded_gaps.clone() {
@@ -35,7 +38,8 @@ impl History {
             }
 
             if is_lost && self.head != gap.after {
-                // Somebody has put an old folder back. Its records may be the only copy.
+                // The store ends inside a range that was recorded as lost, so somebody has put an
+                // old folder back. Quarantine it, because its records may be the only copy.
                 self.quarantine("it does not end where a recorded gap begins")
                     .await;
                 return Ok(());
@@ -54,14 +58,17 @@ impl History {
             tracing::info!(%gap, "the audit log goes on after a gap");
         }
 
-        // This also notices a full disk while there is nothing to store.
+        // Delete a batch of the records in gaps. This call also notices a full disk while there is
+        // nothing to store.
         self.store.sweep().await?;
         Ok(())
     }
 
-    /// Returns the records that this node lacks, or else those that have expired.
+    /// Returns the gap that this node proposes: the range of records that it lacks, or else the
+    /// range that has expired.
     pub(super) async fn proposed_gap(&mut self) -> Result<Option<AuditGap>, AuditError> {
-        // Raft delivers in order, so the records up to here can only come from another node.
+        // Raft delivers records in order, so it will not deliver those up to `end` again. Only
+        // another node can still supply them.
         let end = self
             .pending_records
             .front()

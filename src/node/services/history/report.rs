@@ -6,8 +6,8 @@ use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::NodeId;
 use tanist_store::audit::AuditError;
 
-/// For how many rounds of a second a node may lack records without storing one. In this time, it
-/// asks each other node several times.
+/// A node that lacks records is reported after this many rounds (one per second) in which it has
+/// stored none. In this time, it asks each other node several times.
 const STALLED_ROUNDS_MAX: u32 = 20;
 
 impl History {
@@ -58,7 +58,8 @@ impl History {
         let me = self.store.node();
         let heads = self.heads.borrow().clone();
         for (node, head) in heads {
-            // A node that is ahead of this one makes the comparison itself.
+            // If the other node is ahead, this node has no record to compare. The other node then
+            // makes the comparison itself.
             let own = self.store.head_at(head.index).await?;
             if node != me && own.is_some_and(|own| own != head) {
                 report.problems.push(format!(
@@ -70,7 +71,8 @@ impl History {
             }
         }
 
-        // While Raft replays its log, the newest gaps are not known yet.
+        // Look for gaps without a recorded reason only after Raft has replayed its log. Until then,
+        // the newest recorded gaps are not known.
         if self.delivered_head.index >= self.head.index {
             for gap in self.store.gaps().await? {
                 if !self.recorded_gaps.contains(&gap) {
@@ -84,7 +86,9 @@ impl History {
             }
         }
 
-        // Nothing expires while the copies differ, because people need them as evidence.
+        // While there is a problem, such as copies that differ, do not propose to delete expired
+        // records: people need them as evidence. A node that lacks records still proposes a gap for
+        // those.
         if report.problems.is_empty() || report.is_behind {
             report.proposed_gap = self.proposed_gap().await?;
         }

@@ -11,7 +11,7 @@ use crate::node::test_parts::{Links, chained, links, record, start_consensus, st
 use tanist_model::audit::record::Body;
 use tanist_model::basics::chain::ChainCheck;
 
-/// Enough to ask the other node several times.
+/// Long enough for a node to ask the other node several times.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns `count` records. Each `seed` gives a different history.

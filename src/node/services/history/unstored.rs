@@ -1,7 +1,8 @@
 //! Finds the records that only the Raft log has when a node starts.
 //!
-//! Raft delivers only what follows its snapshot. If the audit log stopped before that snapshot, for
-//! example on a full disk, the records between would count as lost. But Raft keeps their entries.
+//! After a start, Raft delivers only the entries after its snapshot. If the audit log ends before
+//! that snapshot, for example because the disk was full, the records in between would seem lost.
+//! But the Raft log still has their entries, so this module reads them from there.
 
 use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::EntryKind;
@@ -19,7 +20,8 @@ pub(crate) fn updates_before_snapshot(
     snapshot: &SnapshotData,
     checkpoint: ChainHead,
 ) -> anyhow::Result<Vec<HistoryUpdate>> {
-    // A new trio has no state. If the state is unreadable, the controller says so.
+    // Ignore a snapshot that cannot be decoded. A new trio has no state yet, and the controller
+    // reports a damaged one.
     let Ok(state) = State::decode_snapshot(&snapshot.state) else {
         return Ok(Vec::new());
     };
@@ -47,7 +49,7 @@ fn records_between(
     let mut assembler = Assembler::default();
     let mut complete = Vec::new();
     for entry in entries {
-        // The state also skips empty entries, and the chunks of an unfinished record.
+        // Skip empty entries and the chunks of an unfinished record, as the replicated state does.
         if entry.kind == EntryKind::Record
             && let Ok(Some(bytes)) = assembler.push_entry(&entry.bytes)
         {
