@@ -340,8 +340,8 @@ fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
         .config
         .map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
 
-    // The other nodes are a fallback only if the person has a client certificate, because they
-    // answer nobody without one.
+    // The other nodes are a fallback only if the person has given TLS files. Without them, the
+    // command sends plain text, which a node accepts only from its own machine.
     let others = settings
         .other_nodes()
         .map(|(_, address)| ApiAddress::Tcp(address.to_string()));

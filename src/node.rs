@@ -507,9 +507,9 @@ impl SharedParts<'_> {
             mode: self.mode.clone(),
             people,
             events: self.events.clone(),
-            // A client of the language model asks one question at a time. Dry runs get their own
-            // queue, because any reader can start them, and they must not delay the reviews of real
-            // plans.
+            // A client of the language model asks for only a few reviews at once. Dry runs get
+            // their own queue, because any reader can start them, and they must not delay the
+            // reviews of real plans.
             reviewer: self
                 .model
                 .as_ref()

@@ -45,8 +45,9 @@ pub trait Actuator: Send + Sync {
     /// Reads the metadata from two brokers outside `excluded`, to verify a plan. Returns each
     /// broker's metadata separately, so that a broker with stale metadata is noticed.
     ///
-    /// If fewer than two brokers respond within the time limit, the result is delayed a little. The
-    /// controller repeats such a read-back at once, and would otherwise spin.
+    /// If only one broker is left, its response is enough. If too few brokers respond within the
+    /// time limit, the result is delayed a little. The controller repeats such a read-back at once,
+    /// and would otherwise spin.
     fn read_back(
         &self,
         excluded: &BTreeSet<BrokerId>,

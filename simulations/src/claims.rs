@@ -20,9 +20,10 @@ use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::outlook::Outage;
 use tanist_model::failover::ruling::Objection;
 
-/// By how much a duration that Tanist reports may differ from the true one before the check fails.
-/// A follower can wait a second before it fetches from a new leader, and a broker's session counts
-/// from its last heartbeat, which comes every 2 s.
+/// By how much Tanist may understate an outage, or overstate the one with Kafka alone, before the
+/// check fails. An outage that it reports with "about" or "at least" gets the wider margin of
+/// `rough_error`. A follower can wait a second before it fetches from a new leader, and a broker's
+/// session counts from its last heartbeat, which comes every 2 s.
 ///
 /// This limit does not allow for Tanist reading log end offsets only every 5 s while they look
 /// normal.

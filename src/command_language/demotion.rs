@@ -53,8 +53,8 @@ impl From<PromoteArguments> for ChangeRequest {
 }
 
 /// Returns the incident that `tanist failback` must undo to give this broker its leadership back.
-/// Returns `None` if the broker is demoted or has no incident. The caller then requests a
-/// promotion, which is refused with a reason if there is nothing to do.
+/// Returns `None` if the broker is demoted, is about to be, or has no incident. The caller then
+/// requests a promotion, which is refused with a reason if there is nothing to do.
 pub(crate) async fn incident_to_undo(
     node: &mut impl Respondent,
     broker: BrokerId,

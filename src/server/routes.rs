@@ -20,11 +20,12 @@ use super::http::{Client, with_whole_body};
 use super::page::site::{Answer, Site};
 use super::{command_line, mcp, page, rest};
 
-/// The size limit of a request body from somebody who has not signed in. It is enough for the
+/// The usual size limit of a request body from somebody who has not signed in. It is enough for the
 /// sign-in form with its token.
 const BODY_BYTES_MAX: usize = 4 * 1024;
 
-/// The size limit of a request from the page `Chat`, which sends the whole conversation each time.
+/// The size limit of a request to the chat, to MCP or from the command line, if its sender has not
+/// signed in. It is larger, because a chat sends the whole conversation each time.
 pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
 const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 

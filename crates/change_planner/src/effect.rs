@@ -15,8 +15,8 @@ use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::Readings;
 
 /// A change has made things worse if the busiest broker's traffic grows by this many percent of the
-/// brokers' mean. The threshold is high, because the traffic of single partitions changes all the
-/// time.
+/// brokers' mean, and the change has given that broker leadership. The threshold is high, because
+/// the traffic of single partitions changes all the time.
 const BUSIER_BY_PERCENT: u32 = 50;
 
 /// Measures the properties of the cluster that a change can make better or worse, such as the

@@ -21,12 +21,14 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_observe::readings::Disks;
 
-/// The most partitions in one batch of reassignments. Batches are small, because stopping a change
-/// in the middle of a batch discards the data that the batch has replicated.
+/// The most partitions in one batch of reassignments that add replicas. Such batches are small,
+/// because stopping a change in the middle of a batch discards the data that the batch has
+/// replicated.
 const BATCH_PARTITIONS_MAX: usize = 50;
 const BATCH_BYTES_MAX: u64 = 10_000_000_000;
 
-/// A change gets a throttle if it moves at least this many bytes. Moving less disturbs no client.
+/// A change gets a throttle if it moves at least this many bytes, or if the size of a moved
+/// partition is unknown. Moving less disturbs no client.
 const THROTTLED_FROM_BYTES: u64 = 100_000_000;
 
 /// A list of throttled replicas takes no more batches once it is longer than this. Kafka refuses

@@ -103,8 +103,8 @@ fn large_plan_contains_only_the_most_useful_moves() {
     assert_eq!(plan.partition_count(), MOVED_PARTITIONS_MAX);
     assert_eq!(plan.warnings, [ChangeWarning::MoreMoves { partitions: 2 }]);
 
-    // Only a rebalance can leave moves out to stay within the size limit of a plan. Other requests
-    // need all their moves.
+    // A rebalance can leave moves out to stay within the size limit of a plan. A request that needs
+    // all its moves is refused instead.
     let all = cluster.metadata().partitions.keys();
     let all = all.map(|partition| ReplicaChange {
         partition: *partition,

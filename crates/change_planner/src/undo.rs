@@ -15,8 +15,8 @@ use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 
-/// Returns the brokers that are still drained. A drain ends when a person requests the broker's
-/// return, or when the broker has replicas again.
+/// Returns the brokers that are still drained. A drain ends when a later change returns the broker
+/// or undoes the drain, or when the broker has replicas again.
 pub(super) fn drained_brokers(
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
     metadata: &ClusterMetadata,

@@ -579,8 +579,8 @@ impl State {
     fn note_waiting(&mut self, id: Option<IncidentId>, why: &Inaction) {
         self.hold_change(id, Some(why));
 
-        // An incident shows only reasons that are obstacles to its failback. Any later reason
-        // replaces such an obstacle, so that it is not shown after it is gone.
+        // A reason to wait is noted in the incident only if it is an obstacle to the failback, or
+        // if it replaces one. An obstacle would otherwise still be shown after it is gone.
         self.update_incident(id, |incident| {
             let is_about_obstacle = incident
                 .inaction

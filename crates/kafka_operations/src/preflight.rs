@@ -57,9 +57,10 @@ impl ReadyPartition {
     }
 }
 
-/// Returns the second of the two replica orders with which a fast failover adds the failed broker
-/// again. The partition ends up with this order if Kafka already had the planned one, `replicas`.
-/// With at least three replicas, the failed broker does not come first.
+/// Returns the other replica order with which a fast failover adds the failed broker again. In the
+/// request, it comes before the planned order, `replicas`. The partition ends up with it if Kafka
+/// already had the planned order. With at least three replicas, the failed broker does not come
+/// first.
 pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
     let by = if replicas.len() > 2 && replicas.get(1) == Some(&failed) {
         2

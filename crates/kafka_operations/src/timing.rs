@@ -151,8 +151,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const READ_BACK_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long Tanist waits before it returns the result of a failed read-back (the check whether
-/// Kafka has carried out a step). The caller repeats a failed read-back at once, so this delay
-/// spaces the attempts.
+/// Kafka has carried out a step). The controller repeats a failed read-back, so this delay spaces
+/// the attempts.
 pub const READ_BACK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A step sends no request if less than this time is left until its deadline.
@@ -177,8 +177,8 @@ pub const CANCEL_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 /// healthy broker needs 5 to 8 ms.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(60);
 
-/// How many brokers are asked for the metadata at once. If their responses differ for a partition,
-/// the one with the higher leader epoch wins.
+/// How many brokers are asked at once for metadata, topic settings or reassignments. If their
+/// metadata differs for a partition, the one with the higher leader epoch wins.
 pub const BROKERS_PER_QUERY: usize = 2;
 
 /// When several brokers are asked and the first has responded, Tanist waits at least this long for

@@ -54,8 +54,8 @@ fn partition(fenced: BTreeSet<i32>) -> impl Strategy<Value = String> {
                     list(&replicas),
                     list(&isr)
                 ),
-                // No replica works, so the partition has no leader. Kafka never empties an ISR: its
-                // last member stays in it.
+                // No replica works, so the partition has no leader. The last member of the ISR
+                // stays in it, as in a cluster without eligible leader replicas (KIP-966).
                 None => format!(
                     "led none of {0} isr {1} min {min_isr}",
                     list(&replicas),

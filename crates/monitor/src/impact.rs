@@ -192,8 +192,8 @@ impl Monitor {
             // Keep the earliest time. `None` means before this node started, and `min` sorts it
             // first.
             impact.since_wall_ms = impact.since_wall_ms.min(since_wall_ms);
-            // Name the leader too, unless a follower is known to be at fault because it fetches
-            // from no leader at all.
+            // Name the leader too, unless a follower is known to be at fault because it has stopped
+            // fetching from several leaders.
             if impact.followers.is_disjoint(&failures.culprits.followers) {
                 impact.leaders.extend(
                     metadata

@@ -20,8 +20,8 @@ use tanist_observe::forecast::Consequence;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::tight_throttles::throttle_after_election;
 
-/// For this long after partitions have stopped serving clients, the check objects to restarting a
-/// running broker. The readings may not show all of the failure yet.
+/// For this long after the start of an outage, the readings may not show all of the failure. The
+/// check then objects to restarting a running broker, unless the restart would let writes continue.
 const CAUSE_UNCLEAR_FOR_MS: u64 = 30_000;
 
 /// A broker without replicas that has been down for this long is taken to be retired.

@@ -26,8 +26,8 @@ pub struct FreshFailures {
     #[serde(with = "pairs")]
     pub not_fetching: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
     pub culprits: ReplicationCulprits,
-    /// The brokers whose replication throttle is too tight for their traffic. It stops their
-    /// followers only after an election.
+    /// The brokers whose follower throttle is too tight for their traffic, or would be if they lost
+    /// their leadership. It keeps such a broker from fetching only after an election.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub throttles: BTreeMap<BrokerId, ExhaustedThrottle>,
 }

@@ -50,8 +50,8 @@ pub struct ModelOptions {
     pub key_file: Option<PathBuf>,
     /// The key if there is no `key_file`.
     pub key: Option<SecretString>,
-    /// The HTTP header that carries the API key. With `None`, the header is chosen by `base_url`:
-    /// `api-key` for Azure, and otherwise `Authorization`.
+    /// The HTTP header that carries the API key. With `None`, it is `api-key` if `base_url`
+    /// contains `api-version=`, as those of Azure's deployments do, and otherwise `Authorization`.
     pub key_header: Option<String>,
     /// Authorities to trust in addition to those of this machine (PEM).
     pub tls_ca: Option<PathBuf>,

@@ -71,7 +71,8 @@ pub(super) fn fingerprint(ChangeView { plan, review, .. }: &ChangeView) -> Strin
 }
 
 /// Sends the request of a form. If the answer only confirms the request, the browser returns to the
-/// page with the form. Otherwise, it shows the answer.
+/// page with the form. If it is about a requested change, the browser usually goes to the page
+/// `Changes`. Otherwise, it shows the answer.
 pub(super) async fn send(
     State(server): State<Server>,
     Extension(visitor): Sender,

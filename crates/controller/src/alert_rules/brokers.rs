@@ -46,8 +46,8 @@ use tanist_text::render::alerts::{
     recovered, slow_brokers,
 };
 
-/// A failover by Tanist takes less than this. Partitions that stay without a leader for longer page
-/// a person.
+/// A failover by Tanist takes less than this. If a failure leaves partitions without a leader for
+/// longer, a person is paged. A broker that was shut down gets `PLANNED_OFFLINE_MAX` instead.
 const FAILOVER_TIME: Duration = Duration::from_secs(2);
 
 /// How long a broker that was shut down may leave partitions without a leader before somebody is

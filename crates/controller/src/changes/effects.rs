@@ -147,8 +147,8 @@ pub(super) fn start_own_change(
     records.write(IncidentRef::New, Body::Change(record));
 }
 
-/// Returns whether the cluster is calm enough to measure the effect of a change: no broker with
-/// replicas has an outage, and no plan or reassignment runs.
+/// Returns whether the cluster is calm enough to measure the effect of a change: all brokers with
+/// replicas are active and have no outage, and no plan or reassignment runs.
 fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
     let has_outage = round
         .step

@@ -793,7 +793,8 @@ impl RequestContext<'_, '_> {
         };
 
         // A plan for the partitions that were left after the last step needs the same approvals as
-        // a new request. Any other new plan needs at least one.
+        // a new request. Any other new plan needs at least one, unless the old plan's approvals
+        // also hold for it (`keeps_approvals`).
         let is_unfinished = old.status.is_unfinished();
         let approvals_min = if is_unfinished && !old.by_assistant {
             0

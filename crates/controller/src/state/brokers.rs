@@ -346,7 +346,8 @@ impl State {
             && let Some(next) = phase_after(&outage.phase, transition)
         {
             outage.phase = next;
-            // Reset the count of deleted records, because the failback has a limit of its own.
+            // Reset the count of records that new leaders lacked beyond their partitions' limits,
+            // because the failback has an allowance of its own.
             if *transition == Transition::Recovered {
                 outage.excess_records = 0;
             }
@@ -857,7 +858,8 @@ fn canary_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Canar
 
     // A suspected broker must prove that followers fetch, if its canary partition gets writes. A
     // partition with a rate of 1 record per second may get none while it is the canary. A failback
-    // that a person has requested must not fail for that reason, so it needs a rate of 2.
+    // that a person has requested must not fail for that reason, so it needs this proof only if the
+    // rate is at least 2.
     let rate_min = if matches!(plan.origin, Origin::Undo { .. }) {
         2
     } else {

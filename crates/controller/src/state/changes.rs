@@ -561,8 +561,8 @@ fn forget_steps(change: &mut Change) {
     plan.finally = None;
 }
 
-/// Copies to a new change what still applies from the change that it replaces: the count of deleted
-/// records, and the approvals if they still hold.
+/// Copies to a new change what still applies from the change that it replaces: the count of records
+/// that new leaders lacked beyond their partitions' limits, and the approvals if they still hold.
 fn inherit(change: &mut Change, old: &Change) {
     // Keep the count, because the limit for deleted records holds for the whole request, and not
     // for each plan.

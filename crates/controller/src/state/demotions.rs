@@ -74,7 +74,7 @@ impl State {
 
     /// Returns the partitions whose preferred leader was one of `brokers` before its demotion, and
     /// is still another broker. If the demotion ended now, nothing would give these partitions
-    /// back.
+    /// back. Leaves out those that wait for a failback, or that now have other replicas.
     ///
     /// A promotion can leave such partitions behind. It skips those in which the broker is not in
     /// sync, and its plan lacks those that a failback has moved since the plan was made.

@@ -167,8 +167,8 @@ impl State {
     /// as that of an open incident.
     fn began_together(&self, open: &Incident, finding: &Finding, found_at: LogTime) -> bool {
         let is_alike = match (self.cause_of(open), finding.kind) {
-            // Two failures belong together only if both brokers are unreachable now. If only the
-            // new one is, the broker of the open incident has recovered in the meantime.
+            // Two failures belong together only if more than one broker is unreachable now. If only
+            // the new one is, the broker of the open incident responds again.
             (old, new) if old.is_failure() && new.is_failure() => finding.unreachable_brokers > 1,
             // A disk that hangs first shows as lag in the metadata log.
             (

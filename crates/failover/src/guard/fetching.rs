@@ -96,8 +96,8 @@ pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<
     }
 }
 
-/// Returns the failed leaders that may still run, but would not fetch as followers after a
-/// failover.
+/// Returns the failed leaders that may still run, but have dropped out of other leaders' ISRs, and
+/// so would probably not fetch after a failover. Leaves out brokers with a gray failure.
 ///
 /// Kafka waits 30 to 45 s for such a follower, even if its clients reach it again a second later.
 /// So the election helps only if the failure lasts, which Tanist cannot know. A broker that may

@@ -24,8 +24,8 @@ use tanist_model::kafka::metadata::{Partition, has_same_brokers};
 /// Otherwise, each new reading would give another plan, which needs another review.
 const QUIET_FACTOR: u64 = 3;
 
-/// All partitions up to this rate are equally good canary partitions. Less traffic is no advantage,
-/// because such a partition may get no record while it is the canary.
+/// A rate below this one does not make a partition a better canary partition, because it may then
+/// get no record while it is the canary.
 const QUIET_RECORDS_PER_S: u64 = 30;
 
 pub(super) fn restore(

@@ -79,8 +79,8 @@ impl<T> Response<T> {
         }
     }
 
-    /// Adds the round trip and the throttle time of `next`, a follow-up response for the same data,
-    /// to this response. Returns the body of `next`.
+    /// Includes the times of `next`, a follow-up response for the same data, in this response: the
+    /// round trips are added, and the longer throttle time is kept. Returns the body of `next`.
     pub(super) fn add_times<U>(&mut self, next: Response<U>) -> U {
         self.round_trip = self.round_trip.saturating_add(next.round_trip);
         self.throttled_for = self.throttled_for.max(next.throttled_for);

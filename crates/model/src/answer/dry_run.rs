@@ -46,8 +46,8 @@ pub struct WhatIfView {
     /// Tanist's nodes that fail too, according to `node.shares_host_with`. The forecast assumes
     /// that all others go on. `None` if the failure concerns only brokers, and not their hosts.
     pub lost_nodes: Option<BTreeSet<NodeId>>,
-    /// For how many in-sync replicas Tanist has no recent log end offset, for example because they
-    /// are new. The forecast assumes that their logs are as long as those of the other replicas.
+    /// How many in-sync replicas are so new that Tanist has not read their log end offsets yet. The
+    /// forecast assumes that each is as long as the longest other in-sync replica.
     pub unread_replicas: usize,
     /// One decision for each broker that works now and is assumed to fail, in the order in which
     /// Tanist would decide.
@@ -124,8 +124,9 @@ pub enum ControllersAfter {
     ForwardingBlocked,
     /// Some failed brokers are also controllers, and the remaining controllers are no majority.
     LoseMajority,
-    /// Some controllers are not brokers, and Kafka does not tell their racks or machines. The
-    /// forecast assumes that these controllers keep running.
+    /// Tanist does not know Kafka's controllers, or hosts fail and some controllers are not
+    /// brokers, so that Kafka does not tell their racks or machines. The forecast assumes that
+    /// these controllers keep running.
     Unknown,
 }
 

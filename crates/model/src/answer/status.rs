@@ -287,8 +287,8 @@ pub enum FailbackDelay {
     /// The broker is suspected: its failure showed only while it led, so Tanist cannot tell whether
     /// it is repaired. It first gets one canary partition.
     NeedsCanary,
-    /// The broker is suspected: Tanist cannot tell whether it is repaired. The failback waits until
-    /// a person says that it is.
+    /// The broker is suspected: Tanist cannot tell whether it is repaired. Tanist will not give it
+    /// a canary partition by itself, so a person must take the next step.
     NeedsPerson,
 }
 

@@ -308,8 +308,8 @@ pub struct ChangePreview {
     pub fullest_disk: Option<DiskForecast>,
     /// The broker that sends or receives the most bytes of this change.
     pub busiest_broker: Option<(BrokerId, u64)>,
-    /// The highest number of partitions that a broker leads, before and after the change, in
-    /// percent of the mean.
+    /// The highest number of partitions that have the same broker as their preferred leader, before
+    /// and after the change, in percent of the mean.
     pub leaders_percent: Option<(u32, u32)>,
     /// The fewest racks over which the replicas of any partition of the change are spread, before
     /// and after it. `None` if Kafka knows no racks.

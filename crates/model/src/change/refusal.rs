@@ -202,8 +202,9 @@ pub enum ChangeRefusal {
         partitions: NamedPartitions,
         leaders: BTreeSet<BrokerId>,
     },
-    /// The request would change Tanist's own settings or people, which only admins may do. It is an
-    /// undo or an assistant's suggestion, which other roles could request or approve.
+    /// Only admins may make this change. The request is the undo of a change of Tanist's own
+    /// settings, which operators could request. Or it is an assistant's suggestion about a person's
+    /// role or token, which any approver could start.
     OnlyForAdmins,
     /// The undo has nothing left to restore, because somebody has since changed all of it again.
     ChangedSince(ChangedSince),

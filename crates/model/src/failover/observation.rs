@@ -510,8 +510,7 @@ pub struct BrokerObservation {
     /// Time since the last response arrived.
     #[serde(with = "OptionalMillis", rename = "silent_for_ms")]
     pub silent_for: Option<Duration>,
-    /// How long the broker may be silent before this node reports it as unreachable. The value is
-    /// not yet adjusted for the node's health score.
+    /// How long the broker may be silent before this node reports it as unreachable.
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
     pub metadata_lag: MetadataLag,

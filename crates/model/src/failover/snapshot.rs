@@ -272,8 +272,9 @@ pub struct IsolationLimits {
     /// The setting `isolate.after`.
     #[serde(with = "Millis", rename = "after_ms")]
     pub after: Duration,
-    /// The brokers that can be killed safely: Kafka's controllers are known to keep their majority
-    /// without any one of them.
+    /// The brokers whose process Kafka's controllers do not need for their majority, as far as that
+    /// is known for each broker on its own. The guard checks further conditions before an
+    /// isolation.
     pub dispensable: BTreeSet<BrokerId>,
 }
 

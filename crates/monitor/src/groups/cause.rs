@@ -19,8 +19,9 @@ use tanist_observe::partition_health::FreshFailures;
 /// A broker that needs this long for a ping slows its consumers down.
 const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 
-/// For this long after a broker was slow, Tanist does not blame a group's lag on its clients. The
-/// group's measured rates still include the time in which the broker was slow.
+/// For this long after a group's coordinator or the leader of its worst partition was slow, Tanist
+/// does not blame the lag on the speed of the group's clients. The group's measured rates still
+/// include the time in which the broker was slow.
 const SLOWNESS_KEPT_FOR: Duration = Duration::from_mins(3);
 
 /// A hot partition receives this many times the mean of the other partitions of its topic.

@@ -97,8 +97,9 @@ impl Tolerance {
         }
     }
 
-    /// Returns the lag from which the group is behind: twice its usual wait for a commit. Until
-    /// that wait is known, it assumes one commit a minute, as Kafka Connect makes.
+    /// Returns the lag from which the group is behind: twice its usual wait for a commit, but at
+    /// least `TOLERANCE_MIN`. Until that wait is known, it assumes one commit a minute, as Kafka
+    /// Connect makes.
     pub(super) fn time(self) -> Duration {
         self.usual_wait
             .unwrap_or(TOLERANCE_MIN)

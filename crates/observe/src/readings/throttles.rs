@@ -82,9 +82,9 @@ impl Readings {
     /// Returns whether a throttle can be the reason why an in-sync follower does not fetch a
     /// partition.
     ///
-    /// A reassignment uses up any throttle, however high. Kafka averages the rate over 11 s, so a
-    /// follower can be throttled even after a reassignment that was too short for Tanist to see in
-    /// Kafka's list.
+    /// A reassignment can use up even a throttle that is far above the producers' traffic. Kafka
+    /// averages the rate over 11 s, so a follower can be throttled even after a reassignment that
+    /// was too short for Tanist to see in Kafka's list.
     pub(super) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
         if !self.is_named_by_throttle(follower, id) {
             return false;

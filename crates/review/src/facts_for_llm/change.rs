@@ -19,7 +19,8 @@ use tanist_text::render::failover::house_rules::{Receivers, change_figures};
 use tanist_text::render::formatting::count_text;
 use tanist_text::render::sentences::past_problem;
 
-/// The most statements of the form "changes from ... to ..." that the model sees for one change.
+/// The model sees at most this many statements about what a change alters, such as the old and the
+/// new value of a setting.
 const DIFFERENCES_MAX: usize = 6;
 
 /// A setting's value is hidden from the model if it is longer than this. Longer values are lists,

@@ -9,8 +9,8 @@ use super::things::{Item, Kind};
 const BEFORE_DIFFERENCE: [&str; 7] = ["by", "add", "adding", "another", "+", "remove", "drop"];
 const AFTER_DIFFERENCE: [&str; 6] = ["more", "additional", "extra", "new", "fewer", "less"];
 
-/// A number before one of these words is not the requested value. People mention it as the reason
-/// for a change, as in "for 12 consumers".
+/// A number before one of these words is not read as an explicit total or difference. People
+/// mention it as the reason for a change, as in "for 12 consumers".
 const OTHER_UNITS: [&str; 5] = ["consumers", "producers", "brokers", "racks", "instances"];
 
 /// What a number in a sentence counts. The names of the variants are also those of the `tanist

@@ -21,8 +21,8 @@ const REQUEST_SIMILARITY: u32 = 500;
 
 /// One request of a sentence.
 pub(super) struct Wish {
-    /// What the request changes. Requests with the same target are merged, because people often say
-    /// the same thing in two ways.
+    /// What the request changes. Of several requests with the same target, only the last is kept,
+    /// because people often say the same thing in two ways.
     target: String,
     /// `None` if the request is not clear.
     pub(super) command: Option<String>,

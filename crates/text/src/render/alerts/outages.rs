@@ -95,10 +95,10 @@ pub struct FailedBroker<'a> {
     /// Which brokers took over which partitions, why, and which records that has deleted. `None`
     /// unless this node has run the failover as the present trio leader.
     pub takeovers: Option<&'a Takeovers>,
-    /// When the failure will have lasted `replica.lag.time.max.ms`, in milliseconds since 1970 UTC.
-    /// The followers then leave the ISR, so a person must approve the failover before that. `None`
-    /// if no failover waits for an approval, or if this kind of failure leaves the followers in the
-    /// ISR.
+    /// When the incident will have lasted `replica.lag.time.max.ms`, in milliseconds since 1970
+    /// UTC. The followers then leave the ISR, so a person must approve the failover before that.
+    /// `None` unless the broker's first failover plan waits for an approval, and this kind of
+    /// failure makes the followers leave the ISR.
     pub deadline_wall_ms: Option<u64>,
 }
 

@@ -712,8 +712,8 @@ fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
         .iter()
         .filter_map(|node| Some((node.id, node.policy.filter(|own| *own != view.policy)?)));
 
-    // The policies can differ only because the nodes run different releases: a new release can have
-    // more settings, or other defaults.
+    // If the nodes run different releases, that alone can make their policies differ: a new release
+    // can have more settings, or other defaults.
     let programs: BTreeSet<_> = view
         .nodes
         .iter()

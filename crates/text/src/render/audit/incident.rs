@@ -127,7 +127,8 @@ pub struct RecordText {
 /// story describes the incident's last failure, and lists all of `entries`. `others` are audit
 /// records from the same period that do not belong to the incident.
 ///
-/// Returns `None` if the first entry belongs to no incident.
+/// Returns `None` if the first entry belongs to no incident, or if the audit records describe no
+/// failure.
 pub fn incident_story(
     entries: &[AuditEntry],
     others: &[AuditEntry],
