@@ -466,8 +466,8 @@ pub(crate) struct Checks {
     /// When each node last reported a broker as unreachable (`None`), or with a gray failure.
     failure_reports: BTreeMap<(NodeId, BrokerId, Option<FindingKind>), Timestamp>,
     reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,
-    /// The changes that need an approval of the model or of a person, because there are house
-    /// rules.
+    /// The changes that the language model had to check against the operators' rules (`llm.rules`).
+    /// Such a change may run only after the model or a person has approved it.
     changes_under_rules: BTreeSet<IncidentId>,
     open_intents: BTreeMap<PlanDigest, Timestamp>,
     /// The longest time by which the brokers' metadata has lagged while intents were open. A plan

@@ -28,7 +28,7 @@ pub struct Arguments {
     /// Connect to these brokers instead of those in the file
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
-    /// Read the file as this client does, and use its default timeouts
+    /// Read client.properties as this client library does, and use its default timeouts
     #[arg(long, value_enum, default_value = "java")]
     client: Library,
     /// End after this time, such as 2m, instead of at Ctrl-C

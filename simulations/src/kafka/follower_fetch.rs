@@ -41,8 +41,9 @@ impl Kafka {
             {
                 match (follower.fetch_state, self.can_fetch(partition, follower)) {
                     (FetchState::Idle, true) => {
-                        // Leave out the missing records of a throttled follower. The time for them
-                        // is added later, fetch by fetch.
+                        // A follower that begins to fetch needs time for its missing records. Do
+                        // not count those of a throttled follower here: each of its fetches takes
+                        // its own time later.
                         let free = |source: &&Replica| {
                             !self.is_throttled(partition, follower.broker, source)
                         };

@@ -132,8 +132,9 @@ impl History {
         }
     }
 
-    /// Makes this task compare its audit log with the other nodes' `heads`, and send its problems
-    /// and its expired records to `report`.
+    /// Makes this task compare the node's audit log with the `heads` of the other nodes. The task
+    /// sends to `report` what is wrong with these logs, and which records are older than
+    /// `retention`.
     pub(crate) fn reporting(
         self,
         report: watch::Sender<AuditReport>,

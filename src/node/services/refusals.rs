@@ -20,8 +20,9 @@ const INTERVAL_MAX: Duration = Duration::from_mins(10);
 /// Otherwise, a stranger who pauses between requests would cause an audit record for each of them.
 const QUIET_MIN: Duration = Duration::from_hours(1);
 
-/// How long a stopping node waits until its last refusals are recorded. This is enough for a
-/// report, a decision round and a Raft commit.
+/// How long a node that shuts down waits until the last requests that it has refused are in the
+/// audit log. In this time, it can tell the trio leader, which commits the audit record through
+/// Raft.
 const LAST_RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` completes, and then waits until the trio has recorded the last refusals.

@@ -105,7 +105,8 @@ struct WaitingWrite {
     /// that had the same ones.
     conditions: Conditions,
     unchanged_since: Timestamp,
-    /// Whether this high watermark was first seen in a regular reading, and not in a sample.
+    /// Whether this high watermark was first seen in the periodic reading of all partitions, and
+    /// not in a sample (an extra reading of a few suspicious ones).
     is_regular: bool,
 }
 
