@@ -168,6 +168,13 @@ pub(super) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
     })
 }
 
+fn own_version() -> NodeVersion {
+    NodeVersion {
+        program: env!("TANIST_VERSION").to_owned(),
+        record_version: RECORD_VERSION,
+    }
+}
+
 /// Starts all parts of a node, runs the event loop, and stops the parts when it ends.
 pub(super) async fn run_node(
     settings: &Settings,
@@ -195,10 +202,7 @@ pub(super) async fn run_node(
     let options = controller_options(settings, model.as_deref(), pause_seen);
     let controller = Controller::new(options, State::default())
         .with_settings(node_settings(settings))
-        .with_version(NodeVersion {
-            program: env!("TANIST_VERSION").to_owned(),
-            record_version: RECORD_VERSION,
-        });
+        .with_version(own_version());
 
     let options = kafka_options(settings, &kafka, cluster.clone(), role.clone(), intervals);
     let probe = KafkaProbe::start(options);

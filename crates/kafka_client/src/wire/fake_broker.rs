@@ -1,6 +1,7 @@
 //! A fake broker for tests, which responds with any bytes.
 
 #![expect(
+    clippy::indexing_slicing,
     clippy::unwrap_used,
     reason = "only tests call this module, also those of other crates"
 )]

@@ -49,11 +49,9 @@ impl BugInjector {
             }
             (
                 InjectedBug::KeepsLeading,
-                Event::Role(NodeRole::Follower { .. } | NodeRole::Leaderless(_)),
+                Event::Role(NodeRole::Follower { .. } | NodeRole::Leaderless(_))
+                | Event::ProposalDropped,
             ) if self.leading_term.is_some() => Vec::new(),
-            (InjectedBug::KeepsLeading, Event::ProposalDropped) if self.leading_term.is_some() => {
-                Vec::new()
-            }
             (bug, Event::Reported { from, mut report }) => {
                 for observation in report.report.brokers.values_mut() {
                     observation.gray_failure = observation
