@@ -21,7 +21,7 @@ producer_reports() { docker compose logs producer | grep --count "records sent";
 has_reports() { (($(producer_reports) >= $1)) && echo yes; }
 followers_then_leader() {
   on 1 status -o json </dev/null | python3 -c 'import json, sys
-leader = json.load(sys.stdin)["status"]["leader"]
+leader = json.load(sys.stdin)["status"]["trio_leader"]
 print(*sorted((1, 2, 3), key=lambda node: node == leader))'
 }
 image_of() { docker inspect --format '{{.Image}}' "$(docker compose ps --quiet "tanist-$1")"; }

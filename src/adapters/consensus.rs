@@ -207,7 +207,7 @@ pub async fn transfer_leadership(
     };
 
     let target = name_of(*target);
-    tracing::info!("transferring the Raft leadership to {target}");
+    tracing::info!("transferring the trio leadership to {target}");
     consensus.command(ConsensusCommand::TransferLeadership(target));
     let another_leads = role.wait_for(|role| matches!(role, NodeRole::Follower { .. }));
     if tokio::time::timeout(TRANSFER_TIMEOUT, another_leads)
@@ -215,7 +215,7 @@ pub async fn transfer_leadership(
         .is_err()
     {
         tracing::warn!(
-            "{target} did not take over the Raft leadership in time; the other nodes will elect \
+            "{target} did not take over the trio leadership in time; the other nodes will elect \
              a leader"
         );
     }

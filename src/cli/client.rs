@@ -189,7 +189,7 @@ impl Respondent for ApiEndpoint {
         // With the same ID, the node carries the request out at most once.
         let id = request_id();
         match self.send(id, body).await {
-            Ok(OperatorResponse::NotLeader { .. }) => self.send(id, body).await,
+            Ok(OperatorResponse::NotTrioLeader { .. }) => self.send(id, body).await,
             Ok(
                 OperatorResponse::OutcomeUnknown
                 | OperatorResponse::Refused(RequestRefusal::Unanswered),

@@ -80,7 +80,7 @@ pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {
         answer,
         OperatorResponse::NotFound(_)
             | OperatorResponse::Refused(_)
-            | OperatorResponse::NotLeader { .. }
+            | OperatorResponse::NotTrioLeader { .. }
             | OperatorResponse::NoQuorum { .. }
             | OperatorResponse::OutcomeUnknown
     )

@@ -142,7 +142,7 @@ impl ExitStatus {
             OperatorResponse::MoreApprovalsNeeded { .. }
             | OperatorResponse::PendingApproval { .. } => Self::Held,
             OperatorResponse::Refused(refusal) => Self::of_refusal(refusal),
-            OperatorResponse::NotLeader { .. } | OperatorResponse::OutcomeUnknown => {
+            OperatorResponse::NotTrioLeader { .. } | OperatorResponse::OutcomeUnknown => {
                 Self::Unreachable
             }
             OperatorResponse::NoQuorum { .. } => Self::NoQuorum,
@@ -244,7 +244,7 @@ mod tests {
                 ExitStatus::No,
             ),
             (
-                OperatorResponse::NotLeader { leader: NodeId(1) },
+                OperatorResponse::NotTrioLeader { leader: NodeId(1) },
                 ExitStatus::Unreachable,
             ),
             (

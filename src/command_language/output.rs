@@ -77,7 +77,7 @@ impl OutputStyle {
             OutputFormat::Table => render::node_list(view, self.style),
             OutputFormat::Json => render::answer::json::line(
                 "nodes",
-                json!({ "leader": view.leader, "nodes": view.nodes }),
+                json!({ "trio_leader": view.trio_leader, "nodes": view.nodes }),
             ),
         }
     }

@@ -409,12 +409,12 @@ fn write_process(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::Result
     page.number(
         "tanist_raft_has_leader",
         "Whether this node knows a trio leader",
-        u32::from(status.leader.is_some()),
+        u32::from(status.trio_leader.is_some()),
     )?;
     page.number(
         "tanist_raft_is_leader",
         "Whether this node leads the trio",
-        u32::from(status.leader == Some(status.node)),
+        u32::from(status.trio_leader == Some(status.node)),
     )?;
     page.number(
         "tanist_raft_term",

@@ -221,7 +221,7 @@ fn respond(answer: &OperatorResponse) -> Response {
             | RequestRefusal::GroupsNotRead
             | RequestRefusal::EventsUnreadable,
         )
-        | OperatorResponse::NotLeader { .. }
+        | OperatorResponse::NotTrioLeader { .. }
         | OperatorResponse::NoQuorum { .. } => StatusCode::SERVICE_UNAVAILABLE,
         OperatorResponse::OutcomeUnknown
         | OperatorResponse::Refused(RequestRefusal::Unanswered) => StatusCode::GATEWAY_TIMEOUT,

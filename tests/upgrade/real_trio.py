@@ -63,7 +63,7 @@ class Trio:
         members = self.members(node)
         version = members["nodes"][node - 1]["version"]
         is_recorded = version and version["program"] in run(self.programs[node], "--version")
-        return members["leader"] and is_recorded and len({member["stored_record"] for member in members["nodes"]}) == 1
+        return members["trio_leader"] and is_recorded and len({member["stored_record"] for member in members["nodes"]}) == 1
 
     def records(self, kind=None):
         records = [json.loads(line)["record"] for line in self.ask("audit", "export").splitlines()[1:]]

@@ -22,7 +22,7 @@ def replace(trio, node, program):
 
 def is_led_by_n1(trio):
     """Restarts any other leader, so that the nodes elect again."""
-    leader = trio.members()["leader"]
+    leader = trio.members()["trio_leader"]
     if leader not in (None, 1):
         replace(trio, leader, OLDER)
     return leader == 1

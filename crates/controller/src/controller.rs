@@ -747,7 +747,7 @@ impl Controller {
 /// leader or, if this node follows none, the nodes that are still reachable.
 fn not_leading(context: &StepContext<'_>, role: NodeRole) -> OperatorResponse {
     match role {
-        NodeRole::Follower { leader, .. } => OperatorResponse::NotLeader { leader },
+        NodeRole::Follower { leader, .. } => OperatorResponse::NotTrioLeader { leader },
         NodeRole::Leader(term) | NodeRole::Leaderless(term) => {
             let nodes: BTreeSet<NodeId> = context.reachable_nodes().collect();
             OperatorResponse::NoQuorum {

@@ -512,7 +512,7 @@ impl StatusView {
             partitions_age: Duration::ZERO,
             works_again_for: None,
             cluster: None,
-            leader: Some(NodeId(1)),
+            trio_leader: Some(NodeId(1)),
             term: Term(1),
             quorum: Quorum::Present,
             fast_failover: FastFailover::Tested,

@@ -97,7 +97,7 @@ impl MonitoringPages {
         // Only the trio leader shows the metrics of single topics. If all three nodes did,
         // dashboards that sum over the nodes would count each topic three times.
         let shows_topics = self.topic_metric_names == TopicMetricNames::KafkaExporter
-            && status.leader == Some(status.node);
+            && status.trio_leader == Some(status.node);
 
         // Build the metrics on another thread. In a large cluster this takes some milliseconds, and
         // must not delay the event loop.
@@ -175,7 +175,7 @@ async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, Pag
 /// of machines, and the upgrade that switches mode `auto` off.
 fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
     let unavailable = |reason: &str| Err(PageUnavailable(reason.to_owned()));
-    let Some(leader) = status.leader else {
+    let Some(leader) = status.trio_leader else {
         return unavailable(
             "Tanist has no trio leader: at least two of its three nodes must reach each other.",
         );
@@ -218,7 +218,7 @@ mod tests {
     fn follower() -> StatusView {
         let mut status = StatusView::empty();
         status.node = NodeId(1);
-        status.leader = Some(NodeId(2));
+        status.trio_leader = Some(NodeId(2));
         status.audit.index = RecordIndex(9);
         status.nodes = vec![NodeView {
             id: NodeId(2),

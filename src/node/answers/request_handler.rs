@@ -504,7 +504,7 @@ impl RequestHandler {
         request: &OperatorRequest,
         status: &StatusView,
     ) -> Option<Vec<Impact>> {
-        status.leader.filter(|leader| *leader != status.node)?;
+        status.trio_leader.filter(|leader| *leader != status.node)?;
         let request = OperatorRequest {
             body: RequestBody::Impacts,
             ..request.clone()

@@ -356,7 +356,7 @@ fn page_shows_brokers_partitions_and_tanist() {
 fn only_the_leader_says_that_it_leads() {
     for (leader, leads) in [(1, 1), (2, 0)] {
         let mut metrics = metrics(Duration::ZERO);
-        Arc::make_mut(&mut metrics.status).leader = Some(NodeId(leader));
+        Arc::make_mut(&mut metrics.status).trio_leader = Some(NodeId(leader));
 
         let page = values(&metrics.encode(TextFormat::Prometheus).unwrap());
         let expected = format!("tanist_raft_has_leader 1\ntanist_raft_is_leader {leads}\n");

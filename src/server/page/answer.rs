@@ -59,7 +59,7 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
             vec![refusal(site, &parts::full_sentence(&text), attempt, false)]
         }
         OperatorResponse::Refused(_)
-        | OperatorResponse::NotLeader { .. }
+        | OperatorResponse::NotTrioLeader { .. }
         | OperatorResponse::NoQuorum { .. } => {
             vec![refusal(site, &parts::full_sentence(&text), attempt, true)]
         }

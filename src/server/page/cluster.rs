@@ -517,7 +517,7 @@ fn nodes(status: &StatusView) -> Markup {
                 @for node in &status.nodes {
                     tr {
                         th scope="row" { (node.id) }
-                        td { (render::node_role(node, status.leader)) }
+                        td { (render::node_role(node, status.trio_leader)) }
                         td.wide { (heard(node, status.node)) }
                         td { (health(node)) }
                         td { @match node.reaches_controller {

@@ -482,7 +482,7 @@ impl Readiness {
 }
 
 fn leader_of(answer: &Value) -> Option<u8> {
-    u8::try_from(answer.pointer("/status/leader")?.as_u64()?).ok()
+    u8::try_from(answer.pointer("/status/trio_leader")?.as_u64()?).ok()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

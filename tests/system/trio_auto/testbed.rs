@@ -313,9 +313,9 @@ impl AutoTestbed {
         holds: impl Fn(&StatusView) -> bool,
     ) -> StatusView {
         until(awaited, async || {
-            let leader = self.status(1).await?.leader?;
+            let leader = self.status(1).await?.trio_leader?;
             let status = self.status(u8::try_from(leader.0).ok()?).await?;
-            (status.leader == Some(status.node) && holds(&status)).then_some(status)
+            (status.trio_leader == Some(status.node) && holds(&status)).then_some(status)
         })
         .await
     }

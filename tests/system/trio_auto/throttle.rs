@@ -138,7 +138,7 @@ pub(crate) async fn await_forecast(testbed: &AutoTestbed, word: &str) {
 /// Returns the trio leader's forecast for a crash of the victim, or `None` while there is no trio
 /// leader.
 async fn forecast(testbed: &AutoTestbed) -> Option<String> {
-    let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
+    let leader = u8::try_from(testbed.status(1).await?.trio_leader?.0).unwrap();
     let output = testbed
         .trio
         .run_command(leader, &["whatif", "b1"])

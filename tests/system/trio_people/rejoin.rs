@@ -176,7 +176,7 @@ fn leader_hands_over_on_sigterm() {
         let next = nodes.another_leads(follower, leader).await;
 
         // An election also gives a new trio leader, but the old one does not live to follow it.
-        let transfer = format!("transferring the Raft leadership to n{next}");
+        let transfer = format!("transferring the trio leadership to n{next}");
         until("the old trio leader to follow", PATIENCE, async || {
             let log = fs::read_to_string(nodes.trio.log_file(leader).unwrap()).unwrap();
             let (_, later) = log.split_once(&transfer)?;

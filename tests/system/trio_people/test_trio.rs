@@ -196,7 +196,7 @@ impl TestTrio {
     /// leader.
     pub(crate) async fn another_leads(&self, asked: u8, before: u8) -> u8 {
         until("another node to lead", PATIENCE, async || {
-            let leader = self.status(asked).await?["leader"].as_u64()?;
+            let leader = self.status(asked).await?["trio_leader"].as_u64()?;
             (leader != u64::from(before)).then(|| u8::try_from(leader).unwrap())
         })
         .await

@@ -86,7 +86,7 @@ impl LossCount {
     }
 
     /// Asks each new leader where the old leader's epoch ends in its log, for all elections that
-    /// are not counted yet. A broker can answer only once it leads.
+    /// are not counted yet. A broker can respond only once it leads.
     pub(super) fn ask(&self, effects: &mut Vec<Effect>) {
         let mut by_leader: BTreeMap<BrokerId, BTreeMap<_, _>> = BTreeMap::new();
         for (id, log) in &self.uncounted {

@@ -58,7 +58,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         partitions_age,
         works_again_for: None,
         cluster: state.cluster_id.clone(),
-        leader,
+        trio_leader: leader,
         term,
         quorum: if leader.is_some() {
             Quorum::Present

@@ -284,7 +284,7 @@ fn node_that_stops_leading_passes_the_request_on() {
     world.event(Event::Role(FOLLOWER));
     world.plan();
     let [
-        (1, OperatorResponse::NotLeader { leader: NodeId(2) }),
+        (1, OperatorResponse::NotTrioLeader { leader: NodeId(2) }),
         (2, OperatorResponse::Change(preview)),
     ] = &world.answers[..]
     else {

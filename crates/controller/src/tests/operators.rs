@@ -326,7 +326,7 @@ fn follower_names_the_leader_instead_of_running_a_command() {
     assert!(
         matches!(
             world.answers[..],
-            [(1, OperatorResponse::NotLeader { leader: NodeId(2) })]
+            [(1, OperatorResponse::NotTrioLeader { leader: NodeId(2) })]
         ),
         "{:?}",
         world.answers

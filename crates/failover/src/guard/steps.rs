@@ -188,9 +188,9 @@ fn check_new_min_isr(
 /// replicas were read. The chosen replica must be on a running broker, and no other replica may
 /// have a later epoch, or a longer log in the same epoch.
 ///
-/// An unanswered request of a fast failover is no reason to hold the election back. The partition
-/// would stay down for up to half an hour, and its replica order is read again just before the
-/// election.
+/// A fast failover whose request has no response is no reason to hold the election back. The
+/// partition would stay down for up to half an hour, and its replica order is read again just
+/// before the election.
 fn check_recovery(
     recovery: &PartitionRecovery,
     context: &GuardContext<'_>,

@@ -402,9 +402,9 @@ fn objection_to(
     (id, partition, topic): PartitionWithTopic<'_>,
     snapshot: &Snapshot,
 ) -> Option<NoFastFailover> {
-    // An unanswered request that removes another broker can still arrive, and is safe only while
-    // this broker is in the ISR. An unanswered request for this broker is no obstacle: a second one
-    // changes only the order.
+    // An open request that removes another broker can still arrive, and is safe only while this
+    // broker is in the ISR. An open request for this broker is no obstacle: a second one changes
+    // only the order.
     let mut open_requests = snapshot
         .constraints
         .brokers

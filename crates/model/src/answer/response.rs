@@ -123,7 +123,7 @@ pub enum OperatorResponse {
     NotFound(NotFound),
     Refused(RequestRefusal),
     /// The trio leader changed while the request was on its way. Nothing was recorded.
-    NotLeader {
+    NotTrioLeader {
         leader: NodeId,
     },
     /// There is no trio leader, or it cannot reach another node. Nothing was recorded.

@@ -56,7 +56,7 @@ pub struct StatusView {
     pub works_again_for: Option<Duration>,
     /// `None` before the first audit record.
     pub cluster: Option<ClusterId>,
-    pub leader: Option<NodeId>,
+    pub trio_leader: Option<NodeId>,
     pub term: Term,
     pub quorum: Quorum,
     /// The mode in the trio leader's settings.

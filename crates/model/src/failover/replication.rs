@@ -76,8 +76,7 @@ impl BlockingFollowers {
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
-// The frozen schemas in `proto` call this type `Cure`, so serde must keep that name.
-#[serde(rename = "Cure", rename_all = "snake_case")]
+#[serde(rename_all = "snake_case")]
 pub enum StuckRemedy {
     /// Take this follower out of the ISR. The followers that still fetch are enough for
     /// `min.insync.replicas`, so writes continue without it.

@@ -184,8 +184,8 @@ impl Snapshot {
         self.constraints.brokers.get(&broker)?.outage.as_ref()
     }
 
-    /// Returns whether Kafka has not responded to a fast failover of this broker. An unanswered
-    /// fast failover of another broker counts too, as long as its request is still open.
+    /// Returns whether Kafka has not responded to a fast failover of this broker. A fast failover
+    /// of another broker counts too, as long as its request is still open.
     pub fn has_failover_without_response(&self, broker: BrokerId) -> bool {
         self.constraints.brokers.iter().any(|(id, status)| {
             let outage = status.outage.as_ref();

@@ -192,7 +192,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         }
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
         OperatorResponse::Refused(why) => line(refusal_text(why)),
-        OperatorResponse::NotLeader { leader } => {
+        OperatorResponse::NotTrioLeader { leader } => {
             line(text!("{leader} has just become the trio leader: try again"))
         }
         OperatorResponse::NoQuorum {

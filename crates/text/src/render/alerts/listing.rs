@@ -37,14 +37,14 @@ pub(in crate::render) fn alert_line(alert: &Notification) -> Text {
 
 /// Returns the open alerts, the most urgent first.
 pub fn open_alerts(view: &StatusView, style: Style) -> Text {
-    if view.alerts.is_empty() && view.leader.is_some() {
+    if view.alerts.is_empty() && view.trio_leader.is_some() {
         return "There are no open alerts.\n".into();
     }
 
     let mut alerts: Vec<&Notification> = view.alerts.iter().collect();
     alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
     let mut lines: Vec<Text> = alerts.into_iter().map(alert_line).collect();
-    if view.leader.is_none() {
+    if view.trio_leader.is_none() {
         lines.push(text!(
             "This node knows no trio leader, so alerts may be missing. To see why: {}",
             actions::command("tanist status")

@@ -832,7 +832,7 @@ fn nodes(view: &StatusView, style: Style) -> String {
     for node in &view.nodes {
         table.add_row([
             node.id.to_string(),
-            node_role(node, view.leader).to_owned(),
+            node_role(node, view.trio_leader).to_owned(),
             last_report(node, view.node),
             node.local_health
                 .map_or_else(unknown, |score| format!("{score} (0 best, 8 worst)")),
@@ -866,7 +866,7 @@ pub fn node_list(view: &StatusView, style: Style) -> String {
         let version = node.version.as_ref();
         table.add_row([
             node.id.to_string(),
-            node_role(node, view.leader).to_owned(),
+            node_role(node, view.trio_leader).to_owned(),
             version.map_or_else(unknown, |version| escape(&version.program)),
             version.map_or_else(unknown, |version| version.record_version.to_string()),
             node.stored_record
@@ -908,7 +908,7 @@ fn details(view: &StatusView) -> String {
         .controller
         .map_or_else(|| "unknown".to_owned(), |id| id.to_string());
     let leader = view
-        .leader
+        .trio_leader
         .map_or_else(String::new, |leader| format!(", led by {leader}"));
 
     format!(

@@ -70,7 +70,7 @@ pub(crate) fn summary(record: &AuditRecord, names: &TopicNames) -> Text {
         ),
         Body::LeadershipTransferred { to, why, .. } => {
             text!(
-                "{} asked {to} to take over Tanist's leadership: {}",
+                "{} asked {to} to take over as trio leader: {}",
                 record.written_by,
                 sentences::unfit_to_lead(*why)
             )

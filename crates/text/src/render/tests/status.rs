@@ -141,7 +141,7 @@ fn status_says_what_happens_next_for_each_incident() {
 #[test]
 fn status_begins_with_a_lost_majority_and_a_pause() {
     let view = StatusView {
-        leader: None,
+        trio_leader: None,
         quorum: Quorum::Lost,
         paused: Some(PauseView::ByFile { node: NodeId(1) }),
         cluster: None,
@@ -376,7 +376,7 @@ fn status() -> StatusView {
         now_wall_ms: 1_795_318_320_000,
         node: NodeId(1),
         cluster: Some(ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned())),
-        leader: Some(NodeId(1)),
+        trio_leader: Some(NodeId(1)),
         term: Term(7),
         mode: Mode::Auto,
         policy: Digest([0x0c; 32]),
