@@ -273,6 +273,7 @@ impl StepResult {
             ApplyError::Refused(StepRefusal::CommandFailed, why) => {
                 format!("isolate.command has failed: {why}")
             }
+            ApplyError::NoResponse(_) => format!("step {}: {error}", step.action.name()),
             _ => format!("step {} was not applied: {error}", step.action.name()),
         });
 

@@ -42,7 +42,7 @@ use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Move, Step};
 use tanist_model::kafka::metadata::ClusterMetadata;
 
-/// Why a step was not applied. Each variant tells the caller what to do next.
+/// Why a step is not known to be applied. Each variant tells the caller what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// The cluster no longer looks as the plan expects. Make a new plan.
