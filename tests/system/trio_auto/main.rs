@@ -14,6 +14,7 @@ mod acls;
 mod alone;
 mod applications;
 mod attacks;
+mod busy;
 mod drain;
 mod dry_runs;
 mod faults;
@@ -118,6 +119,15 @@ const LAG: Group = Group {
         case!(lag::failback_waits_until_the_broker_has_caught_up),
         case!(lag::canary_with_late_followers_keeps_its_leader),
     ],
+    ..THREE_BROKERS
+};
+
+/// A group of its own, because the traffic would disturb the timing of other cases.
+const BUSY: Group = Group {
+    name: "busy",
+    cases: &[case!(
+        busy::moves_and_a_crash_keep_the_limit_for_lost_records
+    )],
     ..THREE_BROKERS
 };
 
@@ -433,6 +443,7 @@ fn main() -> ExitCode {
         THREE_BROKERS,
         PROXY,
         LAG,
+        BUSY,
         RACKS,
         HOSTS,
         ZONES,
