@@ -1,9 +1,9 @@
 //! Finds out whether the offsets between a commit and the end of a log are records.
 //!
 //! A transaction ends with a marker, and may have been aborted. Consumers receive neither markers
-//! nor aborted records, so many of them never commit these offsets. Only the permission to read
-//! records could show what an offset is. Tanist does not have that permission, so it goes by what
-//! it has seen of the partition and of the group.
+//! nor aborted records. Many consumers therefore never commit these offsets. Only the permission to
+//! read records could show what an offset is. Tanist does not have that permission, so it goes by
+//! what it has seen of the partition and of the group.
 
 use super::LogRange;
 use tanist_model::basics::ids::Offset;
