@@ -26,7 +26,9 @@ pub struct OutageSummary {
     /// Partitions that refuse acks=all writes, because of their leader or because too few replicas
     /// are in sync.
     pub acks_all_unavailable: Outage,
-    pub acknowledged_records: u64,
+    /// Records that all in-sync replicas had when a write with `acks=all` was acknowledged. They
+    /// include the `acks=1` records before that write.
+    pub committed_records: u64,
     /// Records that were acknowledged with `acks=all`, and that no leader has any more.
     pub lost_records: u64,
     /// Records that were acknowledged with `acks=1`, and that no leader has any more.
@@ -164,7 +166,7 @@ impl OutageMeter {
         OutageSummary {
             leaderless: last.leaderless.outage(now),
             acks_all_unavailable: last.acks_all_unavailable.outage(now),
-            acknowledged_records: truth.acknowledged_records(),
+            committed_records: truth.committed_records(),
             lost_records: truth.lost_records(),
             lost_acks_one_records: truth.lost_unreplicated_by_now(),
             resolution: self.resolution,

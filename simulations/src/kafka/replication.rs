@@ -204,9 +204,9 @@ impl Kafka {
         }
     }
 
-    /// Returns the number of records acknowledged with `acks=all` up to now. Includes records that
-    /// `append_writes_until_now` has not added to the log yet.
-    pub(super) fn acknowledged_by_now(&self, partition: &Partition) -> u64 {
+    /// Returns the offset up to which records are acknowledged with `acks=all` by now. Includes
+    /// records that `append_writes_until_now` has not added to the log yet.
+    pub(super) fn committed_by_now(&self, partition: &Partition) -> u64 {
         let known = partition.acknowledged_log.end();
         let Some((leader, true)) = self.writable_leader(partition) else {
             return known;

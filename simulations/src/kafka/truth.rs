@@ -474,13 +474,15 @@ impl Truth<'_> {
         existing.filter_map(move |partition| kafka.write_outage(partition, at))
     }
 
-    /// Returns the number of records acknowledged with `acks=all`, including those lost later.
-    pub fn acknowledged_records(&self) -> u64 {
+    /// Returns the number of records up to the last one that was acknowledged with `acks=all`,
+    /// including those lost later. The logs do not tell which `acks` a record had, so the `acks=1`
+    /// records between them count too.
+    pub fn committed_records(&self) -> u64 {
         let kept = self
             .kafka
             .partitions
             .iter()
-            .map(|partition| self.kafka.acknowledged_by_now(partition));
+            .map(|partition| self.kafka.committed_by_now(partition));
         kept.fold(self.lost_records(), u64::saturating_add)
     }
 

@@ -151,7 +151,7 @@ mod tests {
             "{summary:?}"
         );
         assert_eq!((with.leaderless.ongoing, alone.leaderless.ongoing), (0, 0));
-        assert_eq!((with.acknowledged_records, with.lost_records), (0, 0));
+        assert_eq!((with.committed_records, with.lost_records), (0, 0));
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
                 (Outage::default(), Outage::default())
             );
             assert_eq!(
-                (outages.acknowledged_records, outages.lost_records),
+                (outages.committed_records, outages.lost_records),
                 (6 * 20 * 10, 0)
             );
         }

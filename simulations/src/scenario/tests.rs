@@ -728,8 +728,8 @@ fn acknowledged(commands: &str) -> (u64, u64) {
     let compared = run.unwrap().compare().unwrap();
     assert!(compared.write_rate_max.acks_all_per_s > 0);
     (
-        compared.with_tanist.acknowledged_records,
-        compared.kafka_alone.acknowledged_records,
+        compared.with_tanist.committed_records,
+        compared.kafka_alone.committed_records,
     )
 }
 

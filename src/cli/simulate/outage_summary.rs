@@ -149,9 +149,9 @@ fn outage_rows(what: &str, with: &Outage, alone: &Outage) -> Vec<SummaryRow> {
 fn record_rows(with: &OutageSummary, alone: &OutageSummary) -> [SummaryRow; 2] {
     [
         count_row(
-            "acknowledged acks=all records",
-            with.acknowledged_records,
-            alone.acknowledged_records,
+            "committed records",
+            with.committed_records,
+            alone.committed_records,
         ),
         count_row("  lost", with.lost_records, alone.lost_records),
     ]
@@ -374,7 +374,7 @@ fn summary_json(summary: &OutageSummary, writes: u32) -> Value {
     json!({
         "without_leader": outage_json(&summary.leaderless),
         "without_acks_all": outage_json(&summary.acks_all_unavailable),
-        "acknowledged_records": (writes != 0).then_some(summary.acknowledged_records),
+        "committed_records": (writes != 0).then_some(summary.committed_records),
         "lost_records": (writes != 0).then_some(summary.lost_records),
         "lost_acks_one_records": summary.lost_acks_one_records,
     })
@@ -435,7 +435,7 @@ mod tests {
         let with_tanist = OutageSummary {
             leaderless: outage_of(2, 105, 210, 0),
             acks_all_unavailable: outage_of(5, 9_400, 46_000, 0),
-            acknowledged_records: 12_000,
+            committed_records: 12_000,
             lost_records: 0,
             lost_acks_one_records: 0,
             resolution,
@@ -443,7 +443,7 @@ mod tests {
         let kafka_alone = OutageSummary {
             leaderless: outage_of(2, 9_381, 1_234_567, 1),
             acks_all_unavailable: outage_of(5, 9_390, 46_000, 1),
-            acknowledged_records: 11_000,
+            committed_records: 11_000,
             lost_records: 7,
             lost_acks_one_records: 6_000,
             resolution,
@@ -495,7 +495,7 @@ mod tests {
             "longest outage 9.400 s 9.390 s",
             "all outages together 46.000 s 46.000 s",
             "still out at the end 0 1",
-            "acknowledged acks=all records 12,000 11,000",
+            "committed records 12,000 11,000",
             "lost 0 7",
             "\"Kafka alone\" has the same faults at the same times, but no Tanist. Times are \
              exact to 1 ms.",
@@ -655,7 +655,7 @@ mod tests {
         assert_eq!(value["kafka_alone"]["without_leader"]["longest_ms"], 9_381);
         assert_eq!(value["saved"]["without_leader"]["longest_ms"], 9_276);
         assert_eq!(value["saved"]["without_acks_all"]["longest_ms"], -10);
-        assert_eq!(value["with_tanist"]["acknowledged_records"], 12_000);
+        assert_eq!(value["with_tanist"]["committed_records"], 12_000);
         assert_eq!(value["saved"]["lost_records"], 7);
     }
 }

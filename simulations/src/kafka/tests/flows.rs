@@ -186,14 +186,14 @@ fn elected_follower_loses_the_records_of_its_lag() {
 #[test]
 fn lagging_follower_delays_acks_all_writes_and_loses_none() {
     let mut lab = cluster_with_writes(1, 100, 0);
-    let before = lab.kafka.truth().acknowledged_records();
+    let before = lab.kafka.truth().committed_records();
     lab.inject("lag b2 2s");
     lab.run(secs(45.0));
 
     let partition = lab.partitions()[0];
     let truth = lab.kafka.truth();
     assert_eq!(truth.isr(partition).unwrap().len(), 3);
-    assert!((4_290..=4_300).contains(&(truth.acknowledged_records() - before)));
+    assert!((4_290..=4_300).contains(&(truth.committed_records() - before)));
     assert_eq!(lost_with_broker_one(&mut lab), 0);
 }
 
