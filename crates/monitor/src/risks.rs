@@ -102,7 +102,11 @@ impl Monitor {
             failures,
             more_failures,
             metadata_age: now.since(current.confirmed_at),
-            unavailable_probes: self.readings.unavailable_probes().collect(),
+            unavailable_probes: self
+                .readings
+                .unavailable_probes()
+                .chain(status.unavailable_probes.iter().copied())
+                .collect(),
         })
     }
 }

@@ -13,14 +13,14 @@ use tanist_failover::fixture::{
     topic,
 };
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::answer::risk::{Risk, RisksView};
+use tanist_model::answer::risk::{Risk, RisksView, UnavailableProbe};
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
     Fact, LogDirState, LogEndOffset, Observation, ProbeError, ProbeKind, QuorumReading,
 };
-use tanist_model::kafka::authentication::CertificateExpiry;
+use tanist_model::kafka::authentication::{AuthenticationFailure, CertificateExpiry};
 use tanist_model::kafka::metadata::OngoingReassignment;
 use tanist_model::operator::query::Traffic;
 use tanist_text::render::{Style, answer};
@@ -82,6 +82,28 @@ fn healthy_cluster_has_no_risks() {
             No risks found: any one broker can fail, and all topics still accept writes.
         "#]],
     );
+}
+
+#[test]
+fn broker_that_refuses_authentication_is_no_known_spare() {
+    let cluster = format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n");
+    let refused = UnavailableProbe {
+        error: ProbeError::AuthenticationFailed(AuthenticationFailure::CredentialsRefused),
+        probe: ProbeKind::Ping,
+        broker: Some(BrokerId(2)),
+    };
+    let status = StatusView {
+        unavailable_probes: [refused].into(),
+        ..StatusView::empty()
+    };
+    let settings = AnswerSettings {
+        log_end_offset_age_max: MINUTE,
+        replicas_min: 3,
+    };
+
+    let view = monitor_at(START, &cluster).risks(&status, START, settings);
+    let response = OperatorResponse::Risks(Box::new(view.unwrap()));
+    expect![[""]].assert_eq(&answer(&response, Style::plain(110)));
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub use answer::impact::{
 pub use answer::overview::{IncidentAnswers, Overview, Urgency, overview};
 pub use answer::replication::{age_note, problem_text};
 pub use answer::restart_check::restart_objections;
-pub use answer::risks::{largest_topics, listed_risk_text, risk_text, targets_text};
+pub use answer::risks::{largest_topics, listed_risk_text, no_risks_text, risk_text, targets_text};
 pub use answer::{answer, answer_text, choice_label, model_turn, other_commands, role_source};
 pub use audit::cost::{kafka_alone_text, outage_text, write_outage_text, writes_text};
 pub use audit::first_answers::FirstAnswers;

@@ -208,9 +208,7 @@ fn risks(view: Option<&RisksView>, visitor: &Visitor) -> Markup {
             Some(view) if view.risks.is_empty() && !view.impacts.is_empty() => p.soft {
                 "Nothing apart from what has stopped already."
             },
-            Some(view) if view.risks.is_empty() => p.soft {
-                "Nothing: any one broker can fail, and all topics still accept writes."
-            },
+            Some(view) if view.risks.is_empty() => p.soft { (render::no_risks_text(view)) },
             Some(view) => ol { @for (rank, risk) in (1..).zip(&view.risks) {
                 li.change.brief.ranked id={ "risk-" (rank) } {
                     b.soft { (rank) }
@@ -274,6 +272,7 @@ fn advice(view: Option<&AdviceView>, visitor: &Visitor) -> Markup {
 
 fn losses(view: Option<&RisksView>, status: &StatusView) -> Markup {
     let Some(view) = view else { return html! {} };
+    let sees_all = status.hidden_partitions.is_none() && view.unchecked_brokers().is_empty();
     html! {
         header { div { h2 { "What stops if one broker or rack fails now" } } }
         @if let Some(hidden) = &status.hidden_partitions {
@@ -282,7 +281,7 @@ fn losses(view: Option<&RisksView>, status: &StatusView) -> Markup {
                 ", because an ACL hides partitions there from Tanist."
             }
         }
-        @if view.failures.is_empty() && status.hidden_partitions.is_some() {
+        @if view.failures.is_empty() && !sees_all {
             p { "Nothing that Tanist can see stops if one broker fails." }
         } @else if view.failures.is_empty() && cluster::lacks_racks(status) {
             p {

@@ -39,6 +39,18 @@ pub struct RisksView {
     pub unavailable_probes: BTreeSet<UnavailableProbe>,
 }
 
+impl RisksView {
+    /// Returns the brokers that this node cannot ping, for example because they refuse its
+    /// authentication. Kafka may elect such a broker, and its clients may be refused too.
+    pub fn unchecked_brokers(&self) -> BTreeSet<BrokerId> {
+        self.unavailable_probes
+            .iter()
+            .filter(|failed| failed.probe == ProbeKind::Ping)
+            .filter_map(|failed| failed.broker)
+            .collect()
+    }
+}
+
 /// Something that makes the next failure worse, or that needs a person soon. The worst variants
 /// come first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

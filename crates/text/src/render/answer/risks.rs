@@ -42,8 +42,7 @@ pub(crate) fn risks(view: &RisksView, style: Style) -> Text {
     text += &match view.risks.len() {
         // Do not print "No risks found" while partitions are down, which is worse than any risk.
         0 if !view.impacts.is_empty() => String::new(),
-        0 => "No risks found: any one broker can fail, and all topics still accept writes.\n"
-            .to_owned(),
+        0 => wrap(&no_risks_text(view), style).plain(),
         1 => "1 risk\n".to_owned(),
         several => format!("{several} risks, the worst first\n"),
     };
@@ -78,6 +77,21 @@ pub(crate) fn risks(view: &RisksView, style: Style) -> Text {
             texts(probe_error_lines(&view.unavailable_probes, None)),
         )],
         style,
+    )
+}
+
+/// Says what it means that the list of risks is empty.
+pub fn no_risks_text(view: &RisksView) -> String {
+    let unchecked = view.unchecked_brokers();
+    if unchecked.is_empty() {
+        return "No risks found: any one broker can fail, and all topics still accept writes."
+            .to_owned();
+    }
+
+    format!(
+        "No risks found, but this node cannot check {}. So it is not known what stops if another \
+         broker fails.",
+        join_and(unchecked)
     )
 }
 
