@@ -25,6 +25,10 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between two regular readings of a broker's log end offsets.
 pub const LOG_END_OFFSET_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long after an election Tanist needs to see that a partition's `acks=all` writes still wait
+/// for a follower. That takes three readings of the new leader.
+pub const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(3);
+
 /// The longest time between two regular readings of a broker's log directories.
 pub const LOG_DIRS_INTERVAL_MAX: Duration = Duration::from_mins(2);
 

@@ -4,19 +4,16 @@
 //! `fetching.rs` decides when a partition is stuck, and which remedies can let its writes continue.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::Readings;
 use tanist_failover::timing::STOPPED_AFTER;
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LOG_END_OFFSET_INTERVAL, OffsetsReading};
+use tanist_model::failover::observation::{
+    LOG_END_OFFSET_INTERVAL, OffsetsReading, WAIT_SEEN_AGAIN_WITHIN,
+};
 use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::kafka::metadata::ClusterMetadata;
-
-/// How long after an election Tanist needs to see that a partition's `acks=all` writes still wait
-/// for a follower. That takes three readings of the new leader.
-const WAIT_SEEN_AGAIN_WITHIN: Duration = LOG_END_OFFSET_INTERVAL.saturating_mul(3);
 
 impl Readings {
     /// Returns the remedies for each stuck partition, and for the other partitions of its leader

@@ -8,10 +8,11 @@ use tanist_model::answer::incident::{
     AcksOneLoss, IncidentReport, IncidentResponse, IncidentSummary, Leaders, Losses, Replacement,
 };
 use tanist_model::audit::record::Resolution;
-use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::audit::write_outage::{Unseen, WriteStop};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::WAIT_SEEN_AGAIN_WITHIN;
 
 use super::cost::writes_text;
 use super::takeovers::{acks_one_text, by_leader, takeover_sentences, took_over};
@@ -272,8 +273,21 @@ fn downtime_text(summary: &IncidentSummary<'_>) -> String {
     // left clients waiting: a separate note covers that longer wait.
     let has_time = !matches!(cost.writes, WriteStop::Ongoing(_) | WriteStop::Unknown);
     let mut text = full_sentence(&writes_text(cost.writes));
-    if has_time && !cost.left_clients_waiting {
+    if has_time && may_have_outlasted_the_election(&summary.report) {
+        text.push_str(&format!(
+            " If the election has not helped, Tanist sees that only up to {} later.",
+            duration_text(WAIT_SEEN_AGAIN_WITHIN)
+        ));
+    } else if has_time && !cost.left_clients_waiting {
         text.push_str(" Clients need a moment more.");
     }
     text
+}
+
+/// Returns whether writes may still wait, although the audit log has recorded the end of the outage.
+/// An election erases the offsets that showed a wait for followers, so that end is only assumed.
+fn may_have_outlasted_the_election(report: &IncidentReport) -> bool {
+    report.end.is_none()
+        && report.losses.replacement == Replacement::ByTanist
+        && report.unseen.contains(&Unseen::BetweenReadings)
 }
