@@ -44,7 +44,7 @@ pub(crate) const UNUSED_NAME: &str = "--no-such-name--";
 /// other parts most when Kafka is in trouble.
 pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) -> Option<Checkup> {
     let checkup = async {
-        let (connection, cluster) = connect(kafka).await.ok()?;
+        let (connection, cluster) = try_connect(kafka).await.ok()?;
         // In mode `observe`, a node sends nothing that could change Kafka.
         let access_mode = if known.mode == Mode::Observe {
             AccessMode::ReadOnly
