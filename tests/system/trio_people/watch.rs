@@ -212,7 +212,7 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
         .await;
 
         testbed.freeze_victim();
-        watch.await_page("it would have moved the leadership").await;
+        watch.await_page("It has only recorded its plan").await;
         let why = text(
             &tanist(&["why", &VICTIM.to_string(), "--server", &watch.server])
                 .output()

@@ -273,7 +273,7 @@ pub enum IncidentResponse {
     MovedLeadership {
         new_leaders: BTreeSet<BrokerId>,
     },
-    /// The mode was `observe`. Otherwise, Tanist would have moved the leadership.
+    /// The mode was `observe`. In mode `auto`, Tanist would have run its plan or asked a person.
     WouldHaveActed,
     AwaitedApproval,
     NoAction(Inaction),

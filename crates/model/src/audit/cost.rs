@@ -44,7 +44,7 @@ pub struct Cost {
     /// How long writes stop if Kafka is left alone. `None` if that is not known.
     pub kafka_alone: Option<Outage>,
     /// An estimate of how long writes would have stopped in mode `auto`. Present only if Tanist had
-    /// a plan for all partitions, but did not carry it out.
+    /// a plan for all partitions, and only mode `observe` kept it from running.
     #[serde(with = "OptionalMillis", rename = "in_mode_auto_ms")]
     pub in_mode_auto: Option<Duration>,
 }
@@ -94,8 +94,8 @@ pub struct CostMeter {
     #[serde(with = "Millis")]
     approval: Duration,
     asked_at: Option<LogTime>,
-    /// When Tanist first had a plan that covered all affected partitions, but did not carry the
-    /// plan out.
+    /// When Tanist first had a plan that covered all affected partitions, and that only mode
+    /// `observe` kept from running.
     planned_at: Option<LogTime>,
     has_acted: bool,
     returned_at: Option<LogTime>,
@@ -295,7 +295,12 @@ impl CostMeter {
             }
             DecidedAction::AwaitApproval { .. } | DecidedAction::WouldAct => {}
         }
-        if decision.plan.as_ref().is_some_and(frees_all_partitions) {
+
+        // A plan that waits for approval gives no estimate for mode `auto`. Its audit record does
+        // not say whether that mode would have asked a person too.
+        if decision.would_run_in_mode_auto()
+            && decision.plan.as_ref().is_some_and(frees_all_partitions)
+        {
             self.planned_at.get_or_insert(at);
         }
     }

@@ -40,6 +40,12 @@ pub struct Decision {
 }
 
 impl Decision {
+    /// Returns whether only mode `observe` has kept the plan from running. That is not so if mode
+    /// `auto` would have asked a person.
+    pub fn would_run_in_mode_auto(&self) -> bool {
+        self.verdict == DecidedAction::WouldAct && self.ruling == Some(GuardRuling::Allowed)
+    }
+
     /// See [`GuardRuling::blocking_followers`].
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         self.ruling.as_ref()?.blocking_followers()
@@ -66,7 +72,7 @@ pub enum DecidedAction {
         /// this time.
         cool_down_until: LogTime,
     },
-    /// The mode is `observe`. The plan would have been sent.
+    /// The mode is `observe`. The ruling says whether mode `auto` would have asked a person.
     WouldAct,
     AwaitApproval {
         expires_at: LogTime,

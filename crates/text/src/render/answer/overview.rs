@@ -406,8 +406,7 @@ fn what_tanist_did(incident: &IncidentView) -> Text {
             "Tanist made a plan, which waits for approval.".into()
         }
         (Some(IncidentState::WouldAct(_)), _) => {
-            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership."
-                .into()
+            "Nothing, because the mode is observe. It has only recorded its plan.".into()
         }
         (Some(IncidentState::InFlight(_)), Some(_)) => {
             text!("Tanist is returning the leadership to {broker}.")

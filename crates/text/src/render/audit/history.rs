@@ -262,8 +262,11 @@ pub(crate) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
         .unwrap_or_default();
     match &decision.verdict {
         DecidedAction::Act { .. } => text!("Tanist starts {plan}: {steps}"),
-        DecidedAction::WouldAct => {
+        DecidedAction::WouldAct if decision.would_run_in_mode_auto() => {
             text!("Tanist would start {plan}, but the mode is observe: {steps}")
+        }
+        DecidedAction::WouldAct => {
+            text!("Tanist would ask a person about {plan}, but the mode is observe: {steps}")
         }
         DecidedAction::AwaitApproval {
             approvals_needed, ..

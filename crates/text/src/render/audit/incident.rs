@@ -228,9 +228,10 @@ fn reason(report: &IncidentReport) -> Text {
         IncidentResponse::MovedLeadership { .. }
         | IncidentResponse::AwaitedApproval
         | IncidentResponse::Unfinished => Text::default(),
-        IncidentResponse::WouldHaveActed => {
-            "In mode auto, it would have moved the leadership to other brokers.".into()
-        }
+        IncidentResponse::WouldHaveActed => match report.cost.and_then(|cost| cost.in_mode_auto) {
+            Some(_) => "In mode auto, it would have moved the leadership to other brokers.".into(),
+            None => "In mode auto, it would have run its plan, or asked a person first.".into(),
+        },
         IncidentResponse::NoAction(why) => {
             as_sentence(&sentences::inaction(why, &TopicNames::default()))
         }
