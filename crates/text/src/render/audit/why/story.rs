@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_model::answer::incident::{
-    ExplainedIncident, IncidentSummary, PresentLeaders, Wait, summarize,
+    ExplainedIncident, IncidentResponse, IncidentSummary, PresentLeaders, Wait, summarize,
 };
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::{AuditRecord, Body};
@@ -250,7 +250,10 @@ fn incident_story(
         lines.push(text!("  this is its last failure of {}", summary.number));
     }
     lines.extend(interventions_text(report).map(|people| text!("  people: {people}")));
-    if report.cost.is_some_and(|cost| cost.in_mode_auto.is_some()) {
+    let has_unused_plan = report.cost.is_some_and(|cost| {
+        cost.in_mode_auto.is_some() || report.response == IncidentResponse::AwaitedApproval
+    });
+    if has_unused_plan {
         lines.push(text!("  Tanist: {}", response_text(report)));
     }
     if report.cost.is_some() {
