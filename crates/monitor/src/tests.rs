@@ -103,7 +103,13 @@ fn broker_that_refuses_authentication_is_no_known_spare() {
 
     let view = monitor_at(START, &cluster).risks(&status, START, settings);
     let response = OperatorResponse::Risks(Box::new(view.unwrap()));
-    expect![[""]].assert_eq(&answer(&response, Style::plain(110)));
+    expect![[r#"
+        No risks found, but this node cannot check b2. So it is not known what stops if another broker fails.
+
+        This node cannot check
+          the reachability of b2 (credentials refused): this node cannot authenticate; "Problems of this node" says
+            what to do
+    "#]].assert_eq(&answer(&response, Style::plain(110)));
 }
 
 #[test]
