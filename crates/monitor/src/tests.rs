@@ -107,8 +107,8 @@ fn broker_that_refuses_authentication_is_no_known_spare() {
         No risks found, but this node cannot check b2. So it is not known what stops if another broker fails.
 
         This node cannot check
-          the reachability of b2 (credentials refused): this node cannot authenticate; "Problems of this node" says
-            what to do
+          the reachability of b2 (credentials refused): this node cannot authenticate; "Problems of this node" in
+            `tanist status` says what to do
     "#]].assert_eq(&answer(&response, Style::plain(110)));
 }
 

@@ -119,7 +119,9 @@ pub(crate) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
                 .to_owned()
         }
         ProbeError::AuthenticationFailed(_) => {
-            "this node cannot authenticate; \"Problems of this node\" says what to do".to_owned()
+            "this node cannot authenticate; \"Problems of this node\" in `tanist status` says what \
+             to do"
+                .to_owned()
         }
         ProbeError::ClosedEarly => {
             format!("check that the broker runs; then {CLOSED_EARLY_REMEDY}")
