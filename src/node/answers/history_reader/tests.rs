@@ -422,7 +422,7 @@ async fn partition_is_found_by_name_in_old_records() {
 
     assert_eq!(status, ExitStatus::Yes, "{text}");
     assert!(
-        text.starts_with("b2 would have become leader of orders-7 in inc-2 at "),
+        text.starts_with("b2 was chosen as leader of orders-7 in inc-2 at "),
         "{text}"
     );
     assert!(text.contains(" UTC, but "), "{text}");

@@ -609,7 +609,7 @@ fn next_text(incident: &IncidentView, state: &IncidentState, view: &StatusView) 
         }
         IncidentState::WouldAct(plan) => {
             text!(
-                "Tanist would have acted, but the mode is observe: {}",
+                "Tanist has only recorded a plan, because the mode is observe: {}",
                 actions::show_plan(plan)
             )
         }

@@ -37,8 +37,8 @@ fn status_shows_incidents_before_tables() {
               (03:32:00 UTC)
 
             Open incidents
-              inc-4: b1 has crashed; Tanist would have acted, but the mode is observe: tanist plan show 5e5e5e5e5e5e (open
-                for 1 min 1 s; details: tanist why inc-4)
+              inc-4: b1 has crashed; Tanist has only recorded a plan, because the mode is observe:
+                tanist plan show 5e5e5e5e5e5e (open for 1 min 1 s; details: tanist why inc-4)
 
             Alerts
               page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist does not act: Tanist is

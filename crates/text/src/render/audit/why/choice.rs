@@ -240,7 +240,7 @@ fn explain_decision(
                 Some(_) => (chosen, ", but did not become leader"),
             }
         }
-        DecidedAction::WouldAct => ("would have become", ", but the mode was observe"),
+        DecidedAction::WouldAct => (chosen, ", but the mode was observe"),
         DecidedAction::AwaitApproval { .. } => (chosen, ", but the plan needed approval"),
         DecidedAction::DoNothing(_) => (chosen, ", but the plan was stopped"),
     };
