@@ -169,6 +169,14 @@ impl SteadyLoad {
     }
 }
 
+/// A test that fails does not call [`SteadyLoad::stop`]. Its clients must end anyway, because the
+/// cluster of a later test can get the same ports.
+impl Drop for SteadyLoad {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+}
+
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Settings of a producer that must not lose records.
