@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use tanist_kafka_client::wire::{PartitionView, TopicView};
 use tanist_lab::client::Probe;
-use tanist_lab::{Acks, BrokerId, Fault, Listener, TopicPlan};
+use tanist_lab::{Acks, BrokerId, Fault, FaultKind, Listener, TopicPlan};
 use tanist_model::answer::dry_run::WhatIfView;
 use tanist_model::answer::impact::TopicCounts;
 use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
 
+use crate::gray::{SEEN_TO_GROW, write_as_second_producer};
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, until};
 
 /// Sends a command with `-o json`. Returns the content of its answer, and its exit status.
@@ -160,7 +161,11 @@ async fn comes_true(testbed: &AutoTestbed, loaded: &LoadedTopic, question: &str,
     let before = testbed.cluster.await_in_sync(name, PATIENCE).await.unwrap();
     let forecast = Forecast::make(testbed, &before, question).await;
     let fault: Fault = fault.parse().unwrap();
-    testbed.cluster.inject(&fault).unwrap();
+    let at = testbed.cluster.inject(&fault).unwrap();
+    if matches!(fault.kind, FaultKind::ReplicationFreeze(_)) {
+        write_as_second_producer(testbed, loaded, at).await;
+    }
+
     forecast.has_leaders(testbed, name).await;
     forecast.has_stopped_partitions(testbed, name).await;
     forecast.has_leaders(testbed, name).await;
@@ -212,7 +217,7 @@ pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &AutoTestbed) {
     let loaded = testbed
         .load_topic_as_planned(across_racks("one-broker"))
         .await;
-    tokio::time::sleep(crate::gray::SEEN_TO_GROW).await;
+    tokio::time::sleep(SEEN_TO_GROW).await;
     for (question, fault) in [
         ("b1 --fault replication-freeze", "replication-freeze b1"),
         ("b2 --fault disk-stall", "disk-freeze b2"),

@@ -42,17 +42,25 @@ pub(crate) fn inject(testbed: &AutoTestbed, text: &str) -> (Fault, Instant) {
     (fault, at)
 }
 
-/// Also writes as a second producer. The only request of a single one may have reached a follower,
-/// which then seems to work.
 pub(crate) async fn cut_off_followers(
     testbed: &AutoTestbed,
     loaded: &LoadedTopic,
 ) -> (Fault, Instant) {
     let (fault, at) = inject(testbed, "replication-freeze b1");
-    for _ in 0..2 {
-        testbed.serves(loaded, Acks::Leader, at).await;
-    }
+    write_as_second_producer(testbed, loaded, at).await;
     (fault, at)
+}
+
+/// Gives a leader that was just cut off records that no follower has. The only request of a single
+/// producer may have reached one follower, and that looks like a failure of the other follower.
+pub(crate) async fn write_as_second_producer(
+    testbed: &AutoTestbed,
+    loaded: &LoadedTopic,
+    cut_at: Instant,
+) {
+    for _ in 0..2 {
+        testbed.serves(loaded, Acks::Leader, cut_at).await;
+    }
 }
 
 /// Checks that all findings of this case are about the victim, and of these kinds. The last kind
