@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use tanist_kafka_client::wire::{PartitionView, TopicView};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Fault, FaultKind, Listener, TopicPlan};
-use tanist_model::answer::dry_run::WhatIfView;
+use tanist_model::answer::dry_run::{BrokerFate, WhatIfView};
 use tanist_model::answer::impact::TopicCounts;
 use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
@@ -38,7 +38,7 @@ pub(crate) struct Forecast {
 }
 
 impl Forecast {
-    /// Asks as soon as the nodes know the topic, with its settings and its log end offsets.
+    /// Asks as soon as the nodes know the topic, with its leaders, settings and log end offsets.
     pub(crate) async fn make(testbed: &AutoTestbed, topic: &TopicView, question: &str) -> Self {
         let (view, exit_code) = until("a forecast about the topic", async || {
             let (view, exit_code): (WhatIfView, _) =
@@ -49,7 +49,10 @@ impl Forecast {
                 .leaders
                 .iter()
                 .all(|group| !group.scores.is_empty() || group.with_tanist.is_none());
-            (knows_topic && has_log_end_offsets && view.unread_replicas == 0)
+            (knows_topic
+                && knows_leaders(&view, topic)
+                && has_log_end_offsets
+                && view.unread_replicas == 0)
                 .then_some((view, exit_code))
         })
         .await;
@@ -142,6 +145,32 @@ impl Forecast {
 
         assert_eq!(stopped, self.stopped, "{recovery:?}");
     }
+}
+
+/// Returns whether the forecast starts from the partitions that the failing brokers really lead. A
+/// node reads the metadata once a second, so it can miss a failback that has only just ended.
+fn knows_leaders(view: &WhatIfView, topic: &TopicView) -> bool {
+    let mut assumed = BTreeMap::new();
+    for group in &view.leaders {
+        let own = group
+            .partitions
+            .iter()
+            .filter(|id| view.topics[&id.topic] == topic.name);
+        assumed.extend(own.map(|id| (id.number, group.now)));
+    }
+
+    let fails = |broker| {
+        let mut all = view.brokers.iter();
+        all.any(|known| known.broker == broker && known.fate == BrokerFate::Fails)
+    };
+    let real: BTreeMap<_, _> = topic
+        .partitions
+        .iter()
+        .filter_map(|partition| Some((partition.index, BrokerId(partition.leader?))))
+        .filter(|(_, leader)| fails(*leader))
+        .collect();
+
+    assumed == real
 }
 
 /// Returns whether a broker was late with its responses, its records or the metadata log.
