@@ -1,6 +1,7 @@
 //! House rules on a real cluster, with a scripted language model.
 
 use serde_json::{Value, json};
+use tanist_lab::trio::CommandOutput;
 
 use crate::changes::await_end;
 use crate::mock::{Manner, Mock, said, status};
@@ -8,6 +9,7 @@ use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, until, with_testbed};
 
 const RULE: &str = "No topic may accept records above 1 MB.";
+const HELD_BY_GUARD: &str = ", waits: ";
 
 /// Objects to large records if it has been told the rule, and fails for gzip.
 fn model(request: &Value) -> Manner {
@@ -41,13 +43,42 @@ async fn run(
     exit_code: i32,
     parts: &[&str],
 ) -> String {
-    let printed = nodes.run_expecting(node, command, exit_code).await.stdout;
-    println!("$ tanist {}\n{printed}", command.join(" "));
-    let words = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut output = nodes.run_command(node, command).await;
+    let requests_change = matches!(command, ["change" | "ask", ..]);
+    if requests_change && in_one_line(&output.stdout).contains(HELD_BY_GUARD) {
+        output = await_review(nodes, node, &named_change(&output.stdout)).await;
+    }
+
+    let printed = output.stdout;
+    println!("$ tanist {}\n{printed}{}", command.join(" "), output.stderr);
+    assert_eq!(output.exit_code, exit_code, "{command:?}");
+    let words = in_one_line(&printed);
     assert!(
         parts.iter().all(|part| words.contains(part)),
         "{parts:?} are not all in {printed}"
     );
+    named_change(&printed)
+}
+
+/// Shows a change as soon as the model has been asked about it. If a broker's metadata comes late,
+/// the guard holds a new change for a moment, and the request then answers without the review.
+async fn await_review(nodes: &TestTrio, node: u8, change: &str) -> CommandOutput {
+    until("the review of a held change", PATIENCE, async || {
+        let shown = nodes.run_command(node, &["change", "show", change]).await;
+        let words = in_one_line(&shown.stdout);
+        let is_reviewed = words.contains("requested by")
+            && !words.contains(HELD_BY_GUARD)
+            && !words.contains("waits until the language model");
+        is_reviewed.then_some(shown)
+    })
+    .await
+}
+
+fn in_one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn named_change(printed: &str) -> String {
     printed
         .split([' ', ',', '\n'])
         .find(|word| word.starts_with("chg-"))
