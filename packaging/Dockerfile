@@ -1,7 +1,7 @@
 # Builds the image of Tanist from source. Run this in the root of the repository:
 #   docker build --file packaging/Dockerfile --build-arg TANIST_COMMIT="$(git rev-parse --short=8 HEAD)" --tag tanist .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # The compose file uses "release", which compiles in half the time.
 ARG PROFILE=lto
 # The commit that `tanist --version` shows. The build cannot ask git, because .git is not copied.

@@ -21,8 +21,8 @@ env:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # The tests install Debian packages as root. Ubuntu has Chromium only as a snap.
-    container: rust:1.95-bookworm
+    # The tests install Debian packages as root. Ubuntu has Chromium only as a snap, and Debian 12 has no Java 25.
+    container: rust:1.100-trixie
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
@@ -72,7 +72,7 @@ jobs:
     if: startsWith(github.ref, 'refs/tags/')
     needs: [test, check-tag]
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4

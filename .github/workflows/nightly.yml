@@ -14,7 +14,7 @@ env:
 jobs:
   simulate:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 180
     strategy:
       fail-fast: false
@@ -30,7 +30,7 @@ jobs:
   # A new advisory can appear on any day, so it should not fail somebody's pull request.
   dependencies:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4

@@ -40,7 +40,7 @@ fn writes_until_it_is_killed() {
             .await
             .expect("opened");
         let mut head = opened.head;
-        for round in 0_u64.. {
+        for round in 0..=u64::MAX {
             head = store
                 .append(after(head, head.index.0 + 1 + round % 13))
                 .await

@@ -232,7 +232,7 @@ impl LinkMode {
     fn busy_time(&self, bytes: usize) -> Duration {
         self.limit_bytes_per_s.map_or(Duration::ZERO, |limit| {
             let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-            Duration::from_micros(bytes.saturating_mul(1_000_000) / limit.get())
+            Duration::from_micros(bytes.saturating_mul(1_000_000) / limit)
         })
     }
 }

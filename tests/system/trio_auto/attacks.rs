@@ -106,7 +106,7 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &AutoTestbed) {
 
 /// Attacks until the task is cancelled.
 async fn repeat(attack: Attack, machine: u8, number: usize, target: SocketAddr) {
-    for round in 0_u32.. {
+    for round in 0..=u32::MAX {
         if let Ok(stream) = connect(machine, target).await {
             // The node may close the connection at any time.
             let _ = attack_once(attack, stream, number, round).await;

@@ -35,7 +35,7 @@ struct BrokerViews {
 impl<N: Network> Client<N> {
     /// Reads the metadata regularly.
     pub(super) async fn watch_metadata(self: Arc<Self>) {
-        for offset in 1.. {
+        for offset in 1..=usize::MAX {
             // If no broker responds, they may all have new addresses.
             let is_lost = !self
                 .known

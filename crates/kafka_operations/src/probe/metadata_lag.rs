@@ -24,7 +24,7 @@ impl<N: Network> Client<N> {
     /// forward the request to the active controller.
     pub(super) async fn watch_metadata_lag(self: Arc<Self>) {
         let mut asked_at = self.network.now();
-        for offset in 0.. {
+        for offset in 0..=usize::MAX {
             let began = self.network.now();
             let mut brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
             let first_free = brokers

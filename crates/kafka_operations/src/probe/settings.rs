@@ -53,7 +53,7 @@ impl<N: Network> Client<N> {
         let mut settings_due_at = list_due_at;
         let mut listed_for = Arc::<ClusterMetadata>::default();
         let mut settings_read_for = Arc::<ClusterMetadata>::default();
-        for offset in 1.. {
+        for offset in 1..=usize::MAX {
             let began = self.network.now();
             if let Some(metadata) = self.known.metadata()
                 && let Some(broker) = self

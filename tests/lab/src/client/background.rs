@@ -130,7 +130,7 @@ async fn await_record(cluster: &Cluster, partition: TopicPartition) -> Result<()
 /// requests can fail, as those of an application would.
 async fn replace_topics(cluster: Arc<Cluster>) {
     let mut interval = time::interval(TOPIC_INTERVAL);
-    for number in 0_u32.. {
+    for number in 0..=u32::MAX {
         interval.tick().await;
         let plan = TopicPlan::spread(&job_name(number), BROKERS.len(), &BROKERS);
         let _created = cluster.request_topics(&[plan]).await;
