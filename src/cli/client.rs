@@ -107,8 +107,7 @@ pub(super) async fn send(
 
 /// Returns a client and the beginning of its URLs.
 fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, String), TlsError> {
-    // Installing rustls's crypto provider fails only if one is installed already.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    tanist_platform::http_client::install_ring();
     let unusable = |error: reqwest::Error| {
         TlsError::Unusable(anyhow::Error::new(error).root_cause().to_string())
     };

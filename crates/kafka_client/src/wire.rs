@@ -5,9 +5,9 @@
 //! [`WireError`] what to do next.
 //!
 //! Requests are encoded by the crate `kafka-protocol`, but responses are decoded here. That crate
-//! allocates memory for whatever array length a response claims, so an invalid length can abort the
-//! process. [`reader`] refuses arrays that are longer than the received bytes. A test compares
-//! Tanist's decoders with that crate's encoders.
+//! lets an array claim one element for each received byte, so an invalid length can allocate many
+//! times the size of the response. [`reader`] knows the smallest size of each element. A test
+//! compares Tanist's decoders with that crate's encoders.
 
 mod acls;
 mod admin;

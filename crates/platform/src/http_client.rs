@@ -22,7 +22,7 @@ pub fn http_client(url: &str) -> ClientBuilder {
 /// Installs ring as the TLS provider of this process, unless there is one already.
 pub fn install_ring() {
     // It fails only if there is a provider already.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    let _ = crate::tls::crypto_provider().install_default();
 }
 
 /// Reads the body of a response, but stops soon after `bytes_max`.

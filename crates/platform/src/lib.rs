@@ -6,3 +6,4 @@ pub mod critical_task;
 pub mod http_client;
 pub mod log_queue;
 pub mod thread_priority;
+pub mod tls;

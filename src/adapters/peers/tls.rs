@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::crypto::ring;
+use tanist_platform::tls::crypto_provider;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -146,9 +146,7 @@ impl LoadedTls {
             }
         })?;
 
-        // Name the provider. The automatic choice fails if another part of the program links a
-        // second one.
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .map_err(explain)?
@@ -270,7 +268,7 @@ pub(crate) fn belong_together(certificate: &Path, key: &Path) -> bool {
     };
 
     PrivateKeyDer::from_pem_slice(&pem)
-        .is_ok_and(|key| CertifiedKey::from_der(chain, key, &ring::default_provider()).is_ok())
+        .is_ok_and(|key| CertifiedKey::from_der(chain, key, &crypto_provider()).is_ok())
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -9,10 +9,10 @@ use tanist::adapters::language_model::{LanguageModel, ModelOptions};
 use tanist::ports::Reviewer as _;
 use tanist_model::failover::review::NoReview;
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
+use tanist_platform::tls::crypto_provider;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 
 use super::mock::{Mock, said};
 use super::turns::next_turn;
@@ -33,7 +33,7 @@ async fn start_proxy(mock: &Mock, issuer: &Issuer<'static, KeyPair>) -> String {
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     let certificate = params.signed_by(&key, issuer).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
