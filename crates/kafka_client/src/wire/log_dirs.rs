@@ -6,8 +6,6 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use kafka_protocol::protocol::Encodable;
-use kafka_protocol::protocol::buf::ByteBufMut;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
@@ -42,7 +40,8 @@ impl Connection {
     /// Lists a broker's log directories with all replicas. Use a separate connection, because this
     /// can block on a stalled disk.
     pub async fn log_dirs(&self, within: Duration) -> Result<Response<Vec<LogDir>>, WireError> {
-        self.call(Api::DescribeLogDirs, &EveryTopic, decode, within)
+        let all_topics = DescribeLogDirsRequest::default().with_topics(None);
+        self.call(Api::DescribeLogDirs, &all_topics, decode, within)
             .await
     }
 
@@ -84,26 +83,6 @@ impl LogDir {
                 .insert(*partition);
         }
         partitions
-    }
-}
-
-/// A `DescribeLogDirs` request for all topics. It is encoded in version 4 at most, because
-/// `kafka-protocol` knows no newer one. Versions 2 to 5 have the same format.
-struct EveryTopic;
-
-const NEWEST_KNOWN_VERSION: i16 = 4;
-
-impl Encodable for EveryTopic {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        DescribeLogDirsRequest::default()
-            .with_topics(None)
-            .encode(buf, version.min(NEWEST_KNOWN_VERSION))
-    }
-
-    fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        DescribeLogDirsRequest::default()
-            .with_topics(None)
-            .compute_size(version.min(NEWEST_KNOWN_VERSION))
     }
 }
 

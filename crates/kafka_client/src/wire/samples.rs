@@ -285,17 +285,12 @@ fn dirs() -> DescribeLogDirsResponse {
     ])
 }
 
-/// Returns a `DescribeLogDirs` response of version 5, with a cordoned directory. `kafka-protocol`
-/// only knows versions up to 4, so the additional byte after the free space is inserted by hand.
-fn cordoned() -> Sample {
-    let Sample { api, bytes, .. } = sample(Api::DescribeLogDirs, 4, &dirs());
-    let mut bytes = bytes.to_vec();
-    bytes.insert(bytes.len() - 2, 1);
-    Sample {
-        api,
-        version: 5,
-        bytes: bytes.into(),
+fn cordoned_dirs() -> DescribeLogDirsResponse {
+    let mut response = dirs();
+    for dir in &mut response.results {
+        dir.is_cordoned = true;
     }
+    response
 }
 
 fn settings() -> DescribeConfigsResponse {
@@ -550,7 +545,7 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::Fetch, 13, &epoch_ends()),
         sample(Api::DescribeProducers, 0, &producers()),
         sample(Api::DescribeLogDirs, 4, &dirs()),
-        cordoned(),
+        sample(Api::DescribeLogDirs, 5, &cordoned_dirs()),
         sample(Api::ListPartitionReassignments, 0, &reassigning()),
         sample(Api::DescribeConfigs, 4, &settings()),
         sample(Api::DescribeAcls, 3, &acls()),
