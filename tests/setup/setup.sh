@@ -16,22 +16,6 @@ say() { printf 'setup: %s\n' "$*"; }
 # need PACKAGE COMMAND...: adds the package if one of the commands is missing.
 need() { has_commands "${@:2}" || packages+=" $1"; }
 
-java_package() { # Debian 13 has no Java 17, and the default of Ubuntu 22.04 is too old
-  if apt-cache show openjdk-17-jre-headless 2>/dev/null | grep ^Version >/dev/null; then
-    echo openjdk-17-jre-headless
-  else
-    echo default-jre-headless
-  fi
-}
-
-find_python() { # the packages of the tests need Python 3.10
-  local python
-  for python in /usr/bin/python3 python3; do
-    "$python" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))' 2>/dev/null && echo "$python" && return 0
-  done
-  return 1
-}
-
 list_packages() {
   [[ "$OSTYPE" == linux* ]] || return 0 # run.sh says which tests other systems skip
   need gcc cc
@@ -43,11 +27,11 @@ list_packages() {
   [[ -e /usr/include/openssl/ssl.h ]] || packages+=" libssl-dev"
   [[ -e /etc/ssl/certs/ca-certificates.crt || -d /etc/pki/tls ]] || packages+=" ca-certificates"
   [[ "$purpose" != lint ]] || return 0
-  has_java || packages+=" $(java_package)"
+  has_java || packages+=" openjdk-25-jre-headless"
   need maven mvn
   need procps ps
   need util-linux setpriv flock
-  find_python >/dev/null || packages+=" python3-venv"
+  need python3 python3
   [[ "$purpose" == demo ]] || need chromium chromium
   if [[ "$purpose" == all ]]; then
     need prometheus prometheus promtool
@@ -90,9 +74,13 @@ install_packages() {
 
 install_python_packages() {
   has PyPI && return 0
+  if ! python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
+    say "Python 3.15 or newer with venv is missing; until it is on the PATH, tests that need Python packages are skipped"
+    return 0
+  fi
   say "installing a solver, an MCP client and a browser driver for tests from PyPI (200 MB)"
   rm -rf "$python_home"
-  if "$(find_python)" -m venv "$python_home" &&
+  if python3 -m venv "$python_home" &&
     "$python_home/bin/python3" -m pip install --quiet --no-input --disable-pip-version-check --no-deps --only-binary :all: -r tests/setup/python.txt; then
     cp tests/setup/python.txt "$python_home/installed.txt"
   else

@@ -11,10 +11,10 @@ has_commands() {
   done
 }
 
-has_java() { # Kafka 4 needs Java 17
+has_java() {
   local version
   version="$(java -version 2>&1 | sed -nE 's/.*version "([0-9]+).*/\1/p')" || return 1
-  [[ "$version" =~ ^[0-9]+$ ]] && ((version >= 17))
+  [[ "$version" =~ ^[0-9]+$ ]] && ((version >= 25))
 }
 
 can_mount() {
@@ -43,11 +43,11 @@ has() {
 how_to_get() {
   case "$1" in
     librdkafka) echo "use Linux, and install a C++ compiler, make, pkg-config and the headers of OpenSSL" ;;
-    Kafka) echo "use Linux, and install Java 17 or newer, Maven, procps and util-linux" ;;
+    Kafka) echo "use Linux, and install Java 25 or newer, Maven, procps and util-linux" ;;
     Chromium) echo "install Chromium, and put it on the PATH as chromium" ;;
     Prometheus) echo "put prometheus, promtool and prometheus-alertmanager on the PATH" ;;
     Python) echo "install Python 3" ;;
-    PyPI) echo "install Python 3.10 or newer with venv, and run make setup" ;;
+    PyPI) echo "install Python 3.15 or newer with venv, and run make setup" ;;
     llama.cpp) echo "install llama.cpp or micromamba, and run make setup" ;;
     mount) echo "run as root on Linux" ;;
   esac

@@ -35,7 +35,7 @@ pub(crate) fn format_log_folders(
         .output()
         .map_err(|source| LabError::ProgramMissing {
             program: "java",
-            package: "openjdk-17-jre-headless",
+            package: "openjdk-25-jre-headless",
             source,
         })?;
 

@@ -29,7 +29,7 @@ impl Jars {
     /// thread.
     pub(crate) fn ensure(version: &str) -> Result<Self, LabError> {
         let cache = cache_folder()?.join("kafka");
-        check_program("java", "-version", "default-jre-headless")?;
+        check_program("java", "-version", "openjdk-25-jre-headless")?;
         fs::create_dir_all(&cache).map_err(LabError::file("make", &cache))?;
         let digest = hex::encode(Sha256::digest(
             [POM_XML, LOG4J2, RELOAD4J].concat().as_bytes(),
