@@ -132,7 +132,10 @@ fn can_apply(name: &str, value: &str) -> bool {
     // Reject Java's names of classes and ciphers here. The check below would accept them, and
     // librdkafka would fail only when a client starts.
     let is_for_java = value.contains("Assignor") || name.starts_with("ssl.");
+    // librdkafka accepts these for each client, but only its share consumers (KIP-932) use them.
+    let is_for_share_consumers = name == "max.poll.records" || name.starts_with("share.");
     !is_for_java
+        && !is_for_share_consumers
         && !RESERVED.contains(&name)
         && ClientConfig::new()
             .set(name, value)
