@@ -10,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-import httpx
+import httpx2
 
 TANIST, FOLDER = sys.argv[1], Path(sys.argv[2])
 PATIENCE = 30
@@ -26,25 +26,25 @@ def wait_for(address: str) -> None:
     end = time.monotonic() + PATIENCE
     while True:
         try:
-            httpx.get(address)
+            httpx2.get(address)
             return
-        except httpx.HTTPError:
+        except httpx2.HTTPError:
             assert time.monotonic() < end, f"{address} does not respond"
             time.sleep(0.1)
 
 
 def sign_in(provider: str, node: str) -> None:
     """Does what a browser does, and what a person types."""
-    browser = httpx.Client(timeout=60)
+    browser = httpx2.Client(timeout=60)
     page = browser.get(f"{node}/sign-in?next=/settings").text
     link = re.search(r'href="(/sign-in/start[^"]*)"', page)
     assert link, page
     begun = browser.get(node + link[1])
     assert begun.headers["location"].startswith(provider), begun.headers
-    allowed = httpx.post(begun.headers["location"], data={"sub": "olga"}, timeout=60)
+    allowed = httpx2.post(begun.headers["location"], data={"sub": "olga"}, timeout=60)
     back = allowed.headers["location"]
     assert back.startswith(f"{node}/sign-in/callback"), back
-    other = httpx.get(back, timeout=60)
+    other = httpx2.get(back, timeout=60)
     assert "began in another browser" in other.text, "another browser used the code"
     done = browser.get(back)
     assert done.headers.get("location") == "/settings", done.text
