@@ -17,6 +17,13 @@ install -D -m 0644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-ce
 
 install -D --strip "$program" "$root/usr/bin/tanist"
 install -D --strip "$program-measure" "$root/usr/bin/tanist-measure"
-{ ldd "$program" && ldd "$program-measure"; } | grep -o '/[^ ]*' | sort -u | while read -r library; do
-  install -D "$library" "$root$library"
+
+# This machine may find a library through its ld.so.cache, such as libgcc_s of a compiler below /opt. The image has no such
+# cache, so the libraries go beside the C library, where the loader always looks. Only the loader must keep its path.
+libraries="$({ ldd "$program" && ldd "$program-measure"; } | grep -o '/[^ ]*' | sort -u)"
+loader="$(grep /ld-linux <<<"$libraries")"
+library_folder="$(dirname "$(grep '/libc\.so' <<<"$libraries")")"
+install -D "$loader" "$root$loader"
+grep -v /ld-linux <<<"$libraries" | while read -r library; do
+  install -D -t "$root$library_folder" "$library"
 done
