@@ -64,7 +64,9 @@ tanist ($version-1) stable; urgency=medium
 
  -- $maintainer  $(git log -1 --format=%cD 2>/dev/null || date --rfc-email)
 END
-cargo deb --quiet --locked --no-build --maintainer "$maintainer" --output "$dist/"
+# If dpkg-shlibdeps finds a library that is not Debian's, such as libgcc_s of a compiler below /opt, it fails, and the package then
+# names none of its libraries. So let it find Debian's first.
+LD_LIBRARY_PATH="/usr/lib/$(uname -m)-linux-gnu" cargo deb --quiet --locked --no-build --maintainer "$maintainer" --output "$dist/"
 
 say "Helm chart"
 chart="$(mktemp -d)"

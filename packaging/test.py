@@ -115,6 +115,7 @@ def check_archive(work: Path) -> None:
 
 def check_debian_package(work: Path) -> None:
     package, root = only("*.deb"), work / "debian"
+    assert "libc6 (>=" in run("dpkg-deb", "--field", package, "Depends"), "the package does not name its C library"
     run("lintian", "--fail-on", "error", "--suppress-tags", "no-copyright-file", package)
     run("debootstrap", "--variant=minbase", "--include=systemd,ca-certificates", "stable", root)
     shutil.copy(package, root / "tanist.deb")
