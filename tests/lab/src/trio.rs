@@ -6,7 +6,6 @@
 //!
 //! Next to a cluster on hosts, each node runs on the host with its number, without proxies.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
@@ -16,7 +15,6 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -403,7 +401,7 @@ impl Trio {
         while !self
             .first_status()
             .await
-            .is_some_and(|status| status.is_ready(brokers))
+            .is_some_and(|status| is_ready(&status, brokers))
         {
             wait.pause(READY_POLL_INTERVAL, || self.log_tails()).await?;
         }
@@ -412,7 +410,7 @@ impl Trio {
     }
 
     /// Returns the status of the first node that responds.
-    pub(crate) async fn first_status(&self) -> Option<Readiness> {
+    pub(crate) async fn first_status(&self) -> Option<StatusView> {
         for id in self.running_nodes() {
             if let Some(mut answer) = self.status(id).await {
                 return serde_json::from_value(answer.get_mut("status")?.take()).ok();
@@ -440,45 +438,23 @@ impl Trio {
     }
 }
 
-/// The fields of a [`StatusView`] that show whether a trio is ready. The older program of a
-/// benchmark may lack others.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Readiness {
-    pub(crate) leader: Option<NodeId>,
-    brokers: Vec<ObservedBroker>,
-    incidents: Vec<Value>,
-    missing: Vec<MissingData>,
-}
+fn is_ready(status: &StatusView, brokers: usize) -> bool {
+    let reachable_from_two_nodes = status.brokers.iter().filter(|broker| {
+        broker
+            .observations
+            .values()
+            .filter(|seen| seen.reachability == Reachability::Reachable)
+            .count()
+            >= 2
+    });
 
-#[derive(Debug, Deserialize)]
-struct ObservedBroker {
-    observations: BTreeMap<String, Observed>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Observed {
-    reachability: Reachability,
-}
-
-impl Readiness {
-    fn is_ready(&self, brokers: usize) -> bool {
-        let reachable_from_two_nodes = self.brokers.iter().filter(|broker| {
-            broker
-                .observations
-                .values()
-                .filter(|seen| seen.reachability == Reachability::Reachable)
-                .count()
-                >= 2
-        });
-
-        self.leader.is_some()
-            && reachable_from_two_nodes.count() == brokers
-            && self.incidents.is_empty()
-            && !self
-                .missing
-                .iter()
-                .any(|missing| matches!(missing, MissingData::LogEndOffsets(_)))
-    }
+    status.trio_leader.is_some()
+        && reachable_from_two_nodes.count() == brokers
+        && status.incidents.is_empty()
+        && !status
+            .missing
+            .iter()
+            .any(|missing| matches!(missing, MissingData::LogEndOffsets(_)))
 }
 
 fn leader_of(answer: &Value) -> Option<u8> {

@@ -259,7 +259,7 @@ impl DemoTestbed {
                 .trio
                 .first_status()
                 .await
-                .and_then(|status| status.leader);
+                .and_then(|status| status.trio_leader);
             if let Some(next) = next.filter(|next| next.0 != u64::from(leader)) {
                 println!(
                     "{}",

@@ -240,3 +240,19 @@ async fn kafka_3_9_runs_until_the_down_command() {
         "a broker is still running"
     );
 }
+
+/// This is what `make demo` runs.
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
+fn demo_plays_two_failovers_and_loses_no_record() {
+    let _turn = alone();
+    let demo = lab(&["demo", "--llm", "off"]);
+    let printed = output_text(&demo);
+    assert!(demo.status.success(), "{printed}");
+    assert_eq!(
+        printed.matches("accepts writes again").count(),
+        2,
+        "{printed}"
+    );
+    assert!(printed.contains("   0 of "), "{printed}");
+}
