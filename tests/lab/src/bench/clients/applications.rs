@@ -33,6 +33,9 @@ pub(super) const WATCH_TIME_MIN: Duration = Duration::from_secs(12);
 /// With default settings, a group can wait for several timeouts in a row after a lost host.
 const GROUPS_WATCH_TIME: Duration = Duration::from_secs(120);
 
+/// The default of `transaction.timeout.ms`.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Dropping it stops the clients.
 pub(super) struct Applications {
     run: PlannedRun,
@@ -124,7 +127,12 @@ impl Applications {
         let java = self.java.stats(self.since_wall_ms)?;
         let mut measured = self.librdkafka.pauses();
         for (activity, pause) in &measured {
+            // Kafka aborts a transaction that has timed out, and may fence its producer. The guide
+            // says so, and the table shows such a pause as one that has not ended.
+            let has_timed_out =
+                *activity == Activity::Transactions && pause.longest >= TRANSACTION_TIMEOUT;
             if let Some(error) = &pause.fatal
+                && !has_timed_out
                 && self.run.row.has_recommended_timeouts()
             {
                 return Err(LabError::Usage(format!(
