@@ -154,7 +154,7 @@ impl Checks {
         let digest = decision.plan_digest.unwrap_or_default();
         self.note_chosen_logs(scene, digest, &decision.snapshot, plan);
         for (broker, kind) in plan.failed_brokers() {
-            // Tanist may replace a healthy leader whose writes are stuck, if the writes really are
+            // Tanist may try a remedy on a healthy broker, if the writes really are
             // blocked. In all other cases, the broker must have had a fault.
             let ends_stuck_writes = is_remedy_for_stuck_writes(kind, broker, &decision.snapshot)
                 && moves_only_blocked_partitions(scene, plan);
@@ -583,18 +583,17 @@ fn is_within_blast_radius(unreachable: &[Option<&Rack>], all: usize, share_permi
     count <= limit.max(1)
 }
 
-/// Returns whether Tanist replaces a leader only because writes to it have been stuck for too long,
-/// without a certain cause. The finding is then `WritesStuck`, or still `FollowersCutOff` if the
-/// nodes had made that diagnosis earlier without certainty.
-fn is_remedy_for_stuck_writes(kind: FindingKind, leader: BrokerId, snapshot: &Snapshot) -> bool {
+/// Returns whether Tanist acts on a broker only because writes have been stuck for too long, without
+/// a certain cause. It then replaces the leader, or takes a follower out of the ISR.
+fn is_remedy_for_stuck_writes(kind: FindingKind, broker: BrokerId, snapshot: &Snapshot) -> bool {
     let overdue_votes = snapshot
         .reports
         .values()
-        .filter_map(|received| received.report.brokers.get(&leader)?.gray_failure)
+        .filter_map(|received| received.report.brokers.get(&broker)?.gray_failure)
         .filter(|seen| seen.kind == kind && seen.is_overdue && !seen.is_certain)
         .count();
 
-    kind == FindingKind::WritesStuck || (kind == FindingKind::FollowersCutOff && overdue_votes >= 2)
+    kind == FindingKind::WritesStuck || (kind == FindingKind::SlowFollower && overdue_votes >= 2)
 }
 
 /// Returns whether each partition that a plan moves is really blocked, or is idle and shares its
