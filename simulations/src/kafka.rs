@@ -49,7 +49,7 @@ use super::sim_rng::SimRng;
 use events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
 use fault::{Fault, ImpossibleFault};
 use protocol::{CallId, ClusterRequest, ConnectionId, Delivery, Endpoint};
-use spec::{Settings, Version};
+use spec::{Settings, Version, WaitingWrites};
 use state::{
     Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, LeaderState,
     NetworkPath, Partition, PartitionIndex, PathState, ProcessState, Replica, Socket,
@@ -65,6 +65,7 @@ use truth::Truth;
 pub struct Kafka {
     version: Version,
     settings: Settings,
+    waiting_writes: WaitingWrites,
     now: Timestamp,
     events: EventQueue<ModelEvent>,
     delays: Delays,

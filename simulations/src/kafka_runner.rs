@@ -158,6 +158,7 @@ impl KafkaRunner {
                         refused: Vec::new(),
                     }),
                     open_request: None,
+                    only_elected: false,
                 },
                 _ => actuator.apply(&step, term, within).await,
             };

@@ -52,6 +52,7 @@ impl<A: Actuator> Actuator for Isolator<A> {
         Applied {
             result,
             open_request: None,
+            only_elected: false,
         }
     }
 

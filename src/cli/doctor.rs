@@ -174,6 +174,7 @@ pub(super) async fn run(
         mode_source,
         fast_failover,
         timeout: settings.policy.detect.timeout,
+        replace_silent_after: settings.policy.silence_before_election(),
         failover_waits: settings.policy.llm.failover_waits,
         isolate_after: settings.isolate.after_if_set(),
     };

@@ -360,6 +360,7 @@ impl SimulatedNode {
             clock: clock_of_node,
             answer_settings: settings.answer_settings(),
             detect_timeout: settings.policy.detect.timeout,
+            replace_silent_after: settings.policy.silence_before_election(),
             failover_waits: settings.policy.llm.failover_waits,
             isolate_after: settings.isolate.after_if_set(),
             alerts: settings.alerts.clone(),

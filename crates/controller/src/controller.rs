@@ -425,7 +425,9 @@ impl Controller {
             .node_records
             .update(self.options.me, &self.state, now.wall_ms);
 
-        let update = self.observations.tracker.tick(now.at);
+        let tracker = &mut self.observations.tracker;
+        tracker.note_remedies(now.at, self.state.tried_remedies());
+        let update = tracker.tick(now.at);
         if let Some(line) = self.observations.metadata_log_line(now.at) {
             self.effects.push(Effect::Warn(line));
         }

@@ -242,6 +242,8 @@ pub struct StepResult {
     /// The request of a fast failover, if it can still make Kafka remove replicas after the step
     /// has ended.
     pub open_request: Option<OpenRequest>,
+    /// See [`StepOutcome::only_elected`](tanist_model::failover::outcome::StepOutcome::only_elected).
+    pub only_elected: bool,
 }
 
 impl StepResult {
@@ -250,6 +252,7 @@ impl StepResult {
         let Applied {
             result,
             open_request,
+            only_elected,
         } = applied;
 
         let status = match &result {
@@ -282,6 +285,7 @@ impl StepResult {
             message,
             kafka_message,
             open_request,
+            only_elected,
         }
     }
 }

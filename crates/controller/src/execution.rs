@@ -98,6 +98,8 @@ pub(super) struct PlanExecution {
     /// The error message with which the step that has just ended was refused, if any. `finish_step`
     /// moves it into `step_outcomes`.
     kafka_message: Option<String>,
+    /// [`StepOutcome::only_elected`] of the step that has just ended. It moves on in the same way.
+    only_elected: bool,
     /// The fast failover requests of finished steps that can still remove replicas, for example
     /// because a broker has not responded and may forward the request later.
     open_requests: Vec<OpenRequest>,
@@ -193,6 +195,7 @@ impl PlanExecution {
             retried_step: None,
             step_outcomes: Vec::new(),
             kafka_message: None,
+            only_elected: false,
             open_requests: Vec::new(),
             steps_verified: 0,
             phase: ExecutionPhase::Next,
@@ -328,6 +331,7 @@ impl PlanExecution {
         }
 
         self.kafka_message = result.kafka_message;
+        self.only_elected = result.only_elected;
         self.open_requests.extend(result.open_request);
         match result.status {
             StepStatus::Done { .. } | StepStatus::DryRun => {
@@ -528,7 +532,8 @@ impl PlanExecution {
         }
 
         let readings = context.observations.tracker.readings();
-        self.loss_count.begin_step(step, &snapshot, readings);
+        self.loss_count
+            .begin_step(step, &snapshot, policy, readings);
         self.mark(now, FailoverStage::Sent(step.number));
         let operation = context.next_operation();
         self.phase = ExecutionPhase::AwaitingStep(operation);
@@ -913,6 +918,7 @@ impl PlanExecution {
             step,
             status,
             kafka_message: self.kafka_message.take(),
+            only_elected: std::mem::take(&mut self.only_elected),
         });
     }
 

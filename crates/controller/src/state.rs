@@ -10,6 +10,7 @@ mod demotions;
 mod incidents;
 mod parts;
 mod recovery;
+mod remedies;
 mod restart;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -283,8 +284,8 @@ impl State {
 
     /// Decodes a state from the bytes of [`State::encode_snapshot`].
     ///
-    /// During an upgrade, a newer version of Tanist may have written it. Unknown fields do no harm,
-    /// because only audit records of a newer version change them.
+    /// During an upgrade, a newer version of Tanist may have written it. Its unknown fields are
+    /// left out. This node then decides as it would with a state of its own.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let snapshot: StateSnapshot =
             serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
@@ -332,35 +333,32 @@ impl State {
             .collect()
     }
 
-    /// Returns for each broker the partitions that had a replica on it before an outage, and
-    /// have lost it.
+    /// Returns for each broker the partitions that have lost their replica on it, if the request of
+    /// its fast failover can be the cause.
     pub(super) fn lost_replicas(
         &self,
         metadata: &ClusterMetadata,
     ) -> BTreeMap<BrokerId, PartitionSet> {
-        lost_replicas_by_broker(
-            metadata,
-            self.original_orders
-                .iter()
-                .map(|(id, order)| (id, order.replicas.as_slice())),
-        )
+        self.brokers
+            .keys()
+            .filter_map(|broker| {
+                lost_replicas_by_broker(metadata, self.orders_at_risk(*broker)).remove_entry(broker)
+            })
+            .collect()
     }
 
     /// Returns whether a broker has lost a replica during an outage, or is still replicating it
     /// again.
     pub(super) fn lacks_replicas(&self, broker: BrokerId, metadata: &ClusterMetadata) -> bool {
-        self.original_orders
-            .iter()
-            .filter(|(_, order)| order.replicas.contains(&broker))
-            .any(|(id, order)| {
-                metadata.partitions.get(id).is_some_and(|now| {
-                    !now.isr.contains(&broker)
-                        && now
-                            .replicas
-                            .iter()
-                            .all(|replica| order.replicas.contains(replica))
-                })
+        self.orders_at_risk(broker).any(|(id, replicas)| {
+            metadata.partitions.get(id).is_some_and(|now| {
+                !now.isr.contains(&broker)
+                    && now
+                        .replicas
+                        .iter()
+                        .all(|replica| replicas.contains(replica))
             })
+        })
     }
 
     /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
@@ -413,11 +411,9 @@ impl State {
             }
             Body::Decided(decision) => self.apply_decision(record, decision),
             Body::Outcome(outcome) => self.close_intent(record.at, outcome),
-            Body::RequestEnded { request, .. } => {
-                if let Some(broker) = record.incident.and_then(|id| self.broker_of(id)) {
-                    self.end_request(broker, request);
-                }
-            }
+            Body::RequestEnded {
+                request, intact, ..
+            } => self.end_request(record.incident, request, intact),
             Body::Approved { plan, by, .. } => {
                 if let Some(pending) = self.pending_approvals.get_mut(plan) {
                     pending.approvals.insert(by.clone());

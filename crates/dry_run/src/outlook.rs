@@ -10,6 +10,8 @@ const DISK_STALL_NOTICED_AFTER: Duration = Duration::from_secs(3);
 
 const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
 
+const STUCK_NOTICED_AFTER: Duration = Duration::from_secs(18);
+
 /// How long clients need to find the new leaders after their connections were closed.
 const RECONNECT_TIME: Duration = Duration::from_secs(1);
 
@@ -28,8 +30,10 @@ pub struct OutageFactors {
     /// Whether all partitions work again when their leaders have removed the followers that do not
     /// fetch.
     pub smaller_isr_helps: bool,
-    /// `detect.timeout`
-    pub timeout: Duration,
+    /// After how long Tanist replaces a silent leader: see `Policy::silence_before_election`.
+    pub silence: Duration,
+    /// Whether Tanist finds a cut-off leader only at the deadline for stuck partitions.
+    pub awaits_deadline: bool,
     /// `llm.failover_waits`: how long a failover waits for its review. The estimates assume that
     /// the language model needs all of this time.
     pub failover_waits: Duration,
@@ -94,10 +98,10 @@ impl OutageFactors {
         let after = |detection: Duration, time: Duration| (detection + time).min(kafka_alone);
         match failure {
             BrokerFailure::Crash => [acks_all, others].map(|time| after(Duration::ZERO, time)),
-            BrokerFailure::Hang => [acks_all, others].map(|time| after(self.timeout, time)),
-            // Packets to the broker are lost, so Tanist waits for `detect.timeout`. Writes with
+            BrokerFailure::Hang => [acks_all, others].map(|time| after(self.silence, time)),
+            // Packets to the broker are lost, so Tanist treats it as silent. Writes with
             // acks=all wait no longer than others, because the broker returns to the ISR at once.
-            BrokerFailure::ClientsCutOff => [self.timeout + others; 2],
+            BrokerFailure::ClientsCutOff => [self.silence + others; 2],
             BrokerFailure::DiskStalled => {
                 // Without a fast failover, the new leaders remove the broker from the ISRs after
                 // `replica.lag.time.max.ms`.
@@ -112,7 +116,12 @@ impl OutageFactors {
                 ]
             }
             BrokerFailure::FollowersCutOff => {
-                [CUT_OFF_FOLLOWERS_NOTICED_AFTER + others, Duration::ZERO]
+                let noticed_after = if self.awaits_deadline {
+                    STUCK_NOTICED_AFTER
+                } else {
+                    CUT_OFF_FOLLOWERS_NOTICED_AFTER
+                };
+                [noticed_after + others, Duration::ZERO]
             }
         }
     }

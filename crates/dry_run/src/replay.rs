@@ -29,9 +29,10 @@ use tanist_model::operator::dry_run::{Replay, TriedSetting};
 
 /// The settings that a replay can try with other values. The audit records cannot show the effect
 /// of the remaining settings, which control when a decision is made, or apply to requested changes.
-const TRIABLE: [&str; 9] = [
+const TRIABLE: [&str; 10] = [
     "act.mode",
     "act.fast_failover",
+    "act.replace_silent_after",
     "approval.second_person",
     "detect.timeout",
     "guard.blast_radius",

@@ -28,7 +28,8 @@ use tanist_model::answer::impact::{Availability, TopicCounts};
 use tanist_model::answer::response::{NotFound, OperatorResponse};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::similar::meant_rack;
-use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::outlook::{BrokerFailure, Outlook};
 use tanist_model::failover::snapshot::{BrokerLoad, MissingData};
 use tanist_model::kafka::metadata::{
@@ -36,6 +37,7 @@ use tanist_model::kafka::metadata::{
 };
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
+use tanist_model::settings::mode::Mode;
 use tanist_observe::forecast::{
     Consequence, Forecast, brokers_of, brokers_without_rack, racks, topic_counts,
 };
@@ -476,8 +478,14 @@ impl<'a> DryRun<'a> {
             failure.fault,
             BrokerFailure::Hang | BrokerFailure::DiskStalled
         );
+        let is_left_to_kafka = matches!(
+            conclusion.reaction,
+            ActionSummary::DoesNotAct(Inaction::NoPlan(NoPlan::LeftToKafka(_)))
+        );
+        let acts_alone = conclusion.reaction == ActionSummary::Acts
+            || (is_left_to_kafka && self.cluster.policy.mode == Mode::Auto);
         let isolates = hangs
-            && conclusion.reaction == ActionSummary::Acts
+            && acts_alone
             && limits.dispensable.contains(broker)
             && with_tanist
                 .leaders
@@ -536,7 +544,10 @@ impl<'a> DryRun<'a> {
             has_fast_failover: failovers.has_fast_failover && !waits_for_kafka,
             smaller_isr_helps: kafka_alone.forecast.offline.is_empty()
                 && kafka_alone.forecast.under_min_isr.is_empty(),
-            timeout: policy.detect.timeout,
+            awaits_deadline: decisions
+                .iter()
+                .any(|decision| decision.conclusion.finding == Some(FindingKind::WritesStuck)),
+            silence: policy.silence_before_election(),
             failover_waits: policy.llm.failover_waits,
             isolate_after: self.isolates_after(failure, failovers, with_tanist),
         };

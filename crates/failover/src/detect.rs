@@ -381,7 +381,9 @@ fn has_failed_again(
     // has had a plan. Before the first plan, the outage only gets another kind of finding.
     if let Some((kind, lasts)) = evidence.gray_failure {
         let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < failed_ago;
-        return outage.has_had_plan() && is_new && evidence.shows(kind);
+        // A silent leader can respond again before it is replaced, and then show an older failure.
+        let was_hidden = !outage.cause.is_gray() && evidence.load.partitions_led > 0;
+        return outage.has_had_plan() && (is_new || was_hidden) && evidence.shows(kind);
     }
 
     // The outage began as a gray failure, and the broker may be unreachable by now. A broker whose

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::detect::ClusterHealth;
 use super::guard::{guard, too_many_unreachable};
-use super::plan::{plan_digest, plan_for, plan_for_several};
+use super::plan::{plan_after_fence, plan_digest, plan_for, plan_for_several};
 use super::policy::Policy;
 use super::together::group;
 use super::votes::count_votes;
@@ -245,6 +245,14 @@ fn remedy_for(
         return PlanningResult::NoPlan(inaction);
     }
 
+    // No client waits for this plan. So if the guard does not allow it, there is nothing to report.
+    if let Some(plan) = plan_after_fence(finding, snapshot, policy) {
+        let planned = apply_guard(plan, Some(finding), snapshot, policy);
+        if planned.ruling() == Some(&GuardRuling::Allowed) {
+            return planned;
+        }
+    }
+
     match plan_for(finding, snapshot, policy) {
         Ok(plan) => apply_guard(plan, Some(finding), snapshot, policy),
         Err(reason) => PlanningResult::NoPlan(Inaction::NoPlan(reason)),
@@ -319,7 +327,10 @@ pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
         }
         PlanningResult::NoPlan(_) | PlanningResult::Plan(_) => {
             let mut partitions = partitions_of(&evaluated.depends_on, &snapshot.metadata);
-            partitions.extend(left_to_kafka(snapshot, evaluated));
+            partitions.extend(elected_by_kafka(snapshot, evaluated));
+            if let Some((plan, _)) = evaluated.planned.plan() {
+                partitions.extend(plan.partitions_in_undo());
+            }
             partitions.retain(|id| !snapshot.metadata_scope.postpones(id));
             partitions
         }
@@ -330,7 +341,7 @@ pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
 /// Returns the partitions of a failed broker for which Kafka has elected new leaders without
 /// Tanist. No decision depends on them, but they are kept so that the audit log shows which brokers
 /// took over.
-fn left_to_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<PartitionId> {
+fn elected_by_kafka(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Vec<PartitionId> {
     let broker = evaluated.finding.broker;
     let is_over = matches!(
         evaluated.planned,

@@ -716,6 +716,7 @@ impl SnapshotBuilder {
             ("approve", []) => policy.mode = Mode::Approve,
             ("observe", []) => policy.mode = Mode::Observe,
             ("fast-failover", [setting]) => policy.act.fast_failover = setting.parse().ok()?,
+            ("replace-silent-after", [time]) => policy.act.replace_silent_after = span(time),
             ("request-max", [limit]) => {
                 policy.limits.partitions_per_request = limit.parse().ok()?
             }

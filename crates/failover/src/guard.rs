@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::context::{
     GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
 };
-use self::missing_records::{LossRuling, PlanLoss};
+use self::missing_records::{LossRuling, PlanLoss, StepExcess};
 use super::policy::{Mode, Policy};
 use super::timing::REPLICATED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -56,6 +56,7 @@ type Objections = BTreeSet<Objection>;
 /// - no person has rejected such a plan for the broker,
 /// - no request without a response could conflict with the plan,
 /// - no partition gets a new leader while a member of its ISR cannot fetch,
+/// - no silent leader is replaced before `act.replace_silent_after`,
 /// - the new leaders do not lack too many records,
 /// - each step matches the metadata, elects only replicas that may lead, and stays within the
 ///   limits for its size and for the replicas at risk.
@@ -88,6 +89,7 @@ pub fn guard(
     moves::check_moves(plan, &context, &mut objections);
     objections.extend(fetching::objection(&plan.steps, plan, &context));
     for step in &plan.steps {
+        check_silent_leaders(step, plan, &context, &mut objections);
         check_partitions_are_read(step, snapshot, &mut objections);
         steps::check_broker_step(step, &context, &mut objections);
         steps::check_change_step(step, &context, &mut objections);
@@ -132,6 +134,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
         check_precondition(expected, &context, &mut objections);
     }
 
+    check_silent_leaders(step, plan, &context, &mut objections);
     moves::recheck_moves(step, &context, &mut objections);
     objections.extend(fetching::objection(
         std::slice::from_ref(step),
@@ -154,7 +157,7 @@ pub struct LossBudget {
     approved: Option<ElectionObstacle>,
     /// The excess records of each step that has passed the check, by step number. A step is checked
     /// again if the plan's time to send it has run out, and must not count twice.
-    excess_by_step: BTreeMap<u16, u64>,
+    excess_by_step: BTreeMap<u16, StepExcess>,
 }
 
 impl LossBudget {
@@ -179,9 +182,11 @@ impl LossBudget {
     ) -> Option<Objection> {
         self.excess_by_step.remove(&step.number);
         let mut loss = PlanLoss::of(plan, Some(step), &GuardContext { snapshot, policy });
-        loss.add_earlier_excess(self.used());
+        for earlier in self.excess_by_step.values() {
+            loss.add_earlier_step(*earlier);
+        }
 
-        let excess = loss.excess_records();
+        let excess = loss.excess();
         let objection = loss.objection(plan, self.approved);
         if objection.is_none() {
             self.excess_by_step.insert(step.number, excess);
@@ -200,7 +205,7 @@ impl LossBudget {
     pub fn used(&self) -> u64 {
         self.excess_by_step
             .values()
-            .fold(0, |sum, records| sum.saturating_add(*records))
+            .fold(0, |sum, step| sum.saturating_add(step.records))
     }
 }
 
@@ -493,6 +498,24 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     }
 }
 
+/// Objects to a failover that replaces a leader which is only silent, before Kafka has had the time
+/// to do so. That leader may still acknowledge records that the election would delete.
+fn check_silent_leaders(
+    step: &Step,
+    plan: &Plan,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    for (broker, _) in plan.failed_brokers() {
+        let mut moves = step.action.moves().iter();
+        let is_replaced =
+            moves.any(|moved| moved.leader == Some(broker) && moved.new_leader != broker);
+        if is_replaced && context.keeps_leadership(broker) {
+            objections.insert(Objection::MissingRecordsUnknown(broker));
+        }
+    }
+}
+
 /// Objects to a step that affects partitions which the newest reading of the metadata did not
 /// cover.
 ///
@@ -755,12 +778,16 @@ fn check_client_traffic(
     // The nodes measure client traffic only in users' topics. So a plan that moves only partitions
     // of internal topics does not wait for that measurement.
     let topics = &context.snapshot.metadata.topics;
-    let takes_user_partitions = plan
-        .steps
+    let left_to_kafka = plan
+        .next_leaders
         .iter()
-        .flat_map(|step| step.action.moves())
+        .filter(|choice| choice.candidate(broker).is_some())
+        .flat_map(|choice| choice.partitions.iter());
+    let takes_user_partitions = plan
+        .moves()
         .filter(|moved| moved.leader == Some(broker))
         .flat_map(|moved| moved.partitions.iter())
+        .chain(left_to_kafka)
         .any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
 
     match context.client_traffic(broker) {

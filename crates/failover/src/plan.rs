@@ -11,6 +11,7 @@ mod isolate;
 mod lag;
 mod remove;
 mod restore;
+mod silent;
 mod steps;
 
 #[cfg(test)]
@@ -24,11 +25,12 @@ pub use self::isolate::plan_isolation;
 use self::remove::{Removal, Removals};
 use self::restore::restore;
 pub use self::restore::{is_all_restored, is_stable, write_rate};
+pub(super) use self::silent::plan_after_fence;
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::detect::BrokerHealth;
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;
-use super::votes::{count_votes, is_lagging};
+use super::votes::{count_votes, is_lagging, is_left_to_kafka};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::basics::risk::Risk;
 use tanist_model::failover::decision::NoPlan;
@@ -63,7 +65,12 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     if !moves_partitions && snapshot.metadata_scope.has_only_busy_topics() {
         return Err(NoPlan::MetadataUnknown);
     }
+
+    // An isolation also waits for Kafka's election. It ends a leader just as an election does.
+    let keeps_leading =
+        finding.partitions_led > 0 && is_left_to_kafka(finding.broker, snapshot, policy);
     if moves_partitions
+        || keeps_leading
         || failover == Err(NoPlan::MetadataUnknown)
         || !isolate::is_due(finding, snapshot, policy)
     {
@@ -214,7 +221,8 @@ fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPla
     let needs_leaders = if finding.kind == FindingKind::BrokerUnresponsive {
         load.partitions_led > 0
     } else {
-        removal.choices.iter().any(|choice| choice.chosen.is_some())
+        let mut choices = removal.choices.iter().chain(&removal.next_leaders);
+        choices.any(|choice| choice.chosen.is_some())
     };
     if needs_leaders {
         // If the broker has failed anew, the snapshot still holds its previous outage. The removals
@@ -305,12 +313,21 @@ impl<'a> PlanBuilder<'a> {
             ));
         }
 
+        // The same holds for the removal of a broker that keeps its leadership.
+        let kept: PartitionSet = chosen.left_to_kafka().collect();
+        if self.finding.kind == FindingKind::LeaderUnreachable
+            && lag::AwaitedBrokers::new(std::iter::once(broker), snapshot, self.policy)
+                .followers_lag(&kept, broker)
+        {
+            return Err(NoPlan::LeftToKafka(kept));
+        }
+
         let Removals {
             mut removals,
             left_in_isr,
         } = remove::removals(
             &self.failed(),
-            &chosen.targets,
+            &chosen,
             &left,
             self.finding,
             snapshot,
@@ -331,7 +348,8 @@ impl<'a> PlanBuilder<'a> {
             .filter_map(|target| self.partition_move(target))
             .collect();
 
-        if removals.is_empty() && elections.is_empty() {
+        let reorders = self.reorders(&chosen);
+        if removals.is_empty() && elections.is_empty() && reorders.is_empty() {
             if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
                 return Err(no_eligible_replica(&chosen, snapshot));
             }
@@ -348,8 +366,9 @@ impl<'a> PlanBuilder<'a> {
             snapshot,
             self.policy,
         );
-        let steps = self.removal_steps(&removals, &elections, &busiest);
-        let changed = changes.map(|change| change.id).collect();
+        let mut steps = self.removal_steps(&removals, &elections, &busiest);
+        self.push_reorders(&mut steps, &reorders);
+        let changed = changes.chain(&reorders).map(|change| change.id).collect();
 
         Ok(Plan {
             left_in_isr,
@@ -428,11 +447,14 @@ impl<'a> PlanBuilder<'a> {
             .collect();
         // No partition needs a new leader in this snapshot. That can happen despite a finding: the
         // other nodes can see a stuck partition some seconds before the trio leader does.
-        if chosen.choices.is_empty() {
+        if chosen.choices.is_empty() && chosen.next_leaders.is_empty() {
             return Err(NoPlan::NothingAffected);
         }
-        if changes.is_empty() {
+
+        let reorders = self.reorders(&chosen);
+        if changes.is_empty() && reorders.is_empty() {
             let may_unregister = !self.finding.kind.is_gray()
+                && !is_left_to_kafka(self.broker(), self.snapshot, self.policy)
                 && left.is_empty()
                 && chosen.throttled.is_empty()
                 && chosen.missing_records_unknown.is_empty()
@@ -456,8 +478,47 @@ impl<'a> PlanBuilder<'a> {
             );
         }
 
-        let changed = changes.iter().map(|change| change.id).collect();
+        self.push_reorders(&mut steps, &reorders);
+
+        let changed = changes
+            .iter()
+            .chain(&reorders)
+            .map(|change| change.id)
+            .collect();
         Ok(self.build(steps, &chosen, &changed))
+    }
+
+    /// Returns the new replica orders that make Kafka elect the chosen followers of silent leaders.
+    fn reorders<'c>(&self, chosen: &'c LeaderChoices<'a>) -> Vec<PartitionMove<'c>> {
+        chosen
+            .reorders
+            .iter()
+            .filter(|target| kafka_accepts(&target.partition.replicas, self.snapshot))
+            .map(|target| {
+                let order = Cow::Borrowed(target.order.as_slice());
+                PartitionMove::new(
+                    target.id,
+                    target.topic_kind,
+                    target.partition,
+                    order,
+                    target.leader,
+                )
+            })
+            .collect()
+    }
+
+    /// Adds the steps for [`Self::reorders`]. They come last, because no client waits for them.
+    fn push_reorders(&self, steps: &mut StepBuilder, reorders: &[PartitionMove<'_>]) {
+        for finding in self.findings() {
+            let own = reorders
+                .iter()
+                .filter(|change| change.leader == Some(finding.broker));
+            steps.push_elections(
+                StepCondition::Immediately,
+                own,
+                &move_preconditions(finding),
+            );
+        }
     }
 
     /// Plans to unregister a live broker that is alone in the ISR of its partitions, or that
@@ -570,6 +631,7 @@ impl<'a> PlanBuilder<'a> {
             ),
             left_in_isr: Vec::new(),
             choices: chosen.choices.clone(),
+            next_leaders: chosen.next_leaders.clone(),
             steps,
         }
     }
@@ -593,6 +655,10 @@ fn still_failing(&Finding { kind, broker, .. }: &Finding) -> Precondition {
 
 /// Returns the reason why a failover can give no partition a new leader.
 fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPlan {
+    if chosen.choices.is_empty() && !chosen.next_leaders.is_empty() {
+        return NoPlan::LeftToKafka(chosen.left_to_kafka().collect());
+    }
+
     let mut replicas = chosen
         .targets
         .iter()

@@ -110,6 +110,14 @@ fn equals<const DEFAULT: u32>(value: &u32) -> bool {
     *value == DEFAULT
 }
 
+/// The default of `act.replace_silent_after`. By default, Kafka fences a silent broker after 7 to
+/// 10 s, and a busy controller needs some more. The audit log leaves this value out.
+const REPLACE_SILENT_AFTER: Duration = secs(15);
+
+fn is_usual_silence(value: &Duration) -> bool {
+    *value == REPLACE_SILENT_AFTER
+}
+
 /// The default weights of a score. The audit log leaves out a weight that has its default.
 const RACK_WEIGHT: u32 = 1;
 const LOAD_WEIGHT: u32 = 2;
@@ -145,6 +153,18 @@ settings! {
         /// "never" on none.
         #[serde(skip_serializing_if = "is_default")]
         fast_failover: FastFailover, default FastFailover::Tested;
+        /// How long a leader whose connections time out keeps its leadership, unless Kafka replaces
+        /// it first. It may only be cut off, and an election deletes the acks=1 records that it has
+        /// acknowledged since. Keep this above Kafka's broker.session.timeout.ms. A lower value
+        /// ends a hang sooner for clients with short timeouts, and has the price of a shorter
+        /// session timeout: a cut that Kafka would have sat out loses those records. With the value
+        /// of detect.timeout, Tanist elects as soon as the broker counts as failed.
+        #[serde(
+            with = "Millis",
+            rename = "replace_silent_after_ms",
+            skip_serializing_if = "is_usual_silence"
+        )]
+        replace_silent_after: Duration, default REPLACE_SILENT_AFTER, within secs(1)..=secs(60);
         /// How long a broker must be healthy before it leads its partitions again. Increase it if
         /// brokers often fail again soon after a restart.
         #[serde(with = "Millis", rename = "failback_after_ms")]
@@ -164,7 +184,7 @@ settings! {
         /// A broker counts as failed if it keeps its connections open but does not respond for this
         /// long. If it has paused for longer within the last day, Tanist waits for up to twice this
         /// time. A broker that refuses connections counts as failed at once. Increase it if Tanist
-        /// moves leadership away from brokers that only pause.
+        /// takes brokers out of the ISRs that only pause.
         #[serde(with = "Millis", rename = "timeout_ms")]
         timeout: Duration, default secs(3), within secs(1)..=secs(60);
         /// How long a broker must respond after an outage before it counts as healthy.
@@ -325,6 +345,19 @@ impl Policy {
         self.limits.cool_down_max.min(self.act.failback_after)
     }
 
+    /// Returns for how long a leader is silent before Tanist replaces it.
+    pub fn silence_before_election(&self) -> Duration {
+        self.detect.timeout + self.wait_for_kafka()
+    }
+
+    /// Returns how long a leader that is only silent keeps its leadership after it counts as failed.
+    /// Zero if Tanist replaces it at once.
+    pub fn wait_for_kafka(&self) -> Duration {
+        self.act
+            .replace_silent_after
+            .saturating_sub(self.detect.timeout)
+    }
+
     /// Returns the SHA-256 of the settings, which identifies the policy in each audit record.
     pub fn digest(&self) -> Digest {
         digest_of(&self.settings())
@@ -356,7 +389,7 @@ fn matches_pattern(topic: &str, pattern: &str) -> bool {
 
 impl DetectPolicy {
     /// Returns the longest timeout for a broker that pauses for long. With the default (6 s),
-    /// Tanist is still faster than Kafka, which fences a silent broker after 7 to 10 s.
+    /// Tanist still acts before Kafka, which fences a silent broker after 7 to 10 s.
     pub fn timeout_max(&self) -> Duration {
         self.timeout * 2
     }

@@ -20,8 +20,8 @@ use std::time::Duration;
 pub use self::lag::ReplicaEnds;
 pub use self::lag::noise_records;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
-use super::timing::FENCED_WITHIN;
 use super::votes;
+use crate::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::failover::broker_status::Eligibility;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -771,8 +771,17 @@ fn ineligible_if_reachable(
 /// guard asks a person before a suspected broker is elected.
 fn is_not_worth_waiting_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
+    // The partitions that have a better candidate must get their plan first, or they would wait for
+    // that person too.
+    let patience = if votes.is_only_silent() {
+        FENCED_WITHIN + policy.wait_for_kafka()
+    } else {
+        FENCED_WITHIN
+    };
+
     votes.is_unreachable_for_majority()
-        && (votes::is_lagging(broker, snapshot, policy) || votes.unreachable_for >= FENCED_WITHIN)
+        && (votes::is_lagging(broker, snapshot, policy)
+            || !votes::is_unreachable_for_less_than(patience, broker, snapshot, policy))
 }
 
 /// Returns the health part of a broker's score: for how long the broker has been silent, in

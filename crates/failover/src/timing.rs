@@ -46,10 +46,6 @@ pub const CANARY_TIMEOUT: Duration = REPLICATED_WITHIN.saturating_mul(5);
 /// How long followers may need to find a few new leaders. They wait after each refused request.
 pub const SETTLES_WITHIN: Duration = REPLICATED_WITHIN.saturating_mul(7);
 
-/// How long a node waits for traffic that shows whether a leader's followers work. The time covers
-/// one regular reading of the offsets and one sample.
-pub const PROOF_AWAITED_FOR: Duration = LOG_END_OFFSET_INTERVAL.saturating_add(REPLICATED_WITHIN);
-
 /// How long a healthy broker may hold back high watermarks after its start. By then, each of its
 /// replicas keeps up, or Kafka has dropped it from the ISR.
 pub const RECOVERS_WITHIN: Duration = REPLICA_LAG_TIME_MAX.saturating_mul(2);
@@ -86,7 +82,7 @@ const _: () = {
 
     let deadline = REPLICA_LAG_TIME_MAX.as_millis() / 2;
     assert!(
-        PROOF_AWAITED_FOR.as_millis() < deadline && SETTLES_WITHIN.as_millis() < deadline,
+        SETTLES_WITHIN.as_millis() < deadline,
         "a diagnosis gets its chance before the deadline for stuck partitions"
     );
     assert!(

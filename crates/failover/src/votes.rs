@@ -61,7 +61,7 @@ impl VoteCount {
 
     /// Returns `true` if nothing but missing responses speaks against the broker, as during a
     /// pause.
-    pub(super) fn is_only_silent(&self) -> bool {
+    pub fn is_only_silent(&self) -> bool {
         self.is_unreachable_for_majority() && !self.mostly_refused()
     }
 
@@ -243,12 +243,38 @@ pub fn may_only_pause(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
         && is_newly_unreachable(broker, snapshot, policy)
 }
 
+/// Returns `true` if the broker is only silent, and has not been so for `act.replace_silent_after`.
+/// Tanist then elects no other leader, but leaves that to Kafka (decision 11).
+pub(super) fn is_left_to_kafka(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    if policy.wait_for_kafka().is_zero() || !count_votes(broker, snapshot, policy).is_only_silent()
+    {
+        return false;
+    }
+
+    // A node that has never had a response knows only since when it has missed one.
+    let silences = broker_observations(broker, snapshot, policy)
+        .filter(|seen| seen.reachability.is_unreachable())
+        .map(|seen| seen.silent_for.unwrap_or(seen.unchanged_for));
+    reached_by_majority(silences, snapshot)
+        .is_some_and(|silence| silence < policy.act.replace_silent_after)
+}
+
 /// Returns `true` if a majority cannot reach the broker, and Kafka would still wait for it. A single
 /// node may have lost it long before.
 pub(super) fn is_newly_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    is_unreachable_for_less_than(FENCED_WITHIN, broker, snapshot, policy)
+}
+
+/// Returns `true` if a majority cannot reach the broker, but has not failed to for this long.
+pub(super) fn is_unreachable_for_less_than(
+    time: Duration,
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
     let votes = count_votes(broker, snapshot, policy);
     let lost_long_ago = broker_observations(broker, snapshot, policy)
-        .filter(|seen| seen.reachability.is_unreachable() && seen.unchanged_for >= FENCED_WITHIN);
+        .filter(|seen| seen.reachability.is_unreachable() && seen.unchanged_for >= time);
     votes.is_unreachable_for_majority() && lost_long_ago.count() < votes.needed
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
-use tanist_model::failover::plan::{Action, Move};
+use tanist_model::failover::plan::{Action, Move, Precondition, Step};
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 
 use super::request::Reassignment;
@@ -19,6 +19,8 @@ pub struct ReadyPartition {
     pub new_leader: BrokerId,
     /// Whether the replicas are already in the new order.
     pub is_ordered: bool,
+    /// Whether the plan keeps the leader that the partition still has.
+    pub keeps_leader: bool,
 }
 
 /// The partitions of a step, sorted by [`classify_moves`] into those to change and to leave out.
@@ -72,8 +74,9 @@ pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
 }
 
 /// Returns brokers that should not receive the request: the failed broker, or leaders that the
-/// action replaces.
-pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
+/// step replaces.
+pub fn brokers_to_avoid(step: &Step) -> BTreeSet<BrokerId> {
+    let action = &step.action;
     if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker } = action {
         return BTreeSet::from([*broker]);
     }
@@ -82,7 +85,11 @@ pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
     moves
         .iter()
         .filter_map(|moved| moved.leader)
-        .filter(|leader| moves.iter().all(|moved| moved.new_leader != *leader))
+        .filter(|leader| {
+            step.preconditions
+                .contains(&Precondition::StillUnreachable(*leader))
+                || moves.iter().all(|moved| moved.new_leader != *leader)
+        })
         .collect()
 }
 
@@ -123,6 +130,9 @@ pub fn classify_moves(action: &Action, fresh: &ClusterMetadata) -> PreflightResu
                         replicas: moved.new_replicas.clone(),
                         new_leader: moved.new_leader,
                         is_ordered,
+                        keeps_leader: moved.leader == Some(moved.new_leader)
+                            && fresh.partitions.get(&id).and_then(|known| known.leader)
+                                == moved.leader,
                     });
                 }
             }
@@ -325,6 +335,7 @@ mod tests {
                 replicas,
                 new_leader,
                 is_ordered: false,
+                keeps_leader: false,
             };
 
             let lists = ready

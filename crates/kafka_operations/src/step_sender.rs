@@ -79,6 +79,8 @@ pub struct Applied {
     /// late, or Kafka has begun a removal that is not cancelled. The trio leader then watches its
     /// partitions.
     pub open_request: Option<OpenRequest>,
+    /// See [`StepOutcome::only_elected`](tanist_model::failover::outcome::StepOutcome::only_elected).
+    pub only_elected: bool,
 }
 
 /// The metadata after a plan, as several brokers show it.
@@ -139,6 +141,16 @@ struct FreshReadings<C> {
     /// The topics whose replication throttle is new, or may be lower than when the plan was made.
     newly_throttled: BTreeSet<TopicId>,
     forwarder: Forwarder<C>,
+}
+
+/// The partitions of a step that must not get the request of a fast failover.
+#[derive(Debug, Default)]
+struct UnsafeToRemove {
+    /// The brokers disagree on their replicas. Or their `min.insync.replicas` was just raised, so
+    /// that the ISR would be too small without the failed broker (invariant 8).
+    conflicting: BTreeSet<PartitionId>,
+    /// Too few brokers have confirmed their replicas.
+    unconfirmed: BTreeSet<PartitionId>,
 }
 
 /// How many brokers are asked at once for the metadata of a step's partitions. Two responses are
@@ -231,11 +243,13 @@ impl<N: Network> StepSender<N> {
         };
 
         let mut open_request = None;
+        let mut only_elected = false;
         let result = match &step.action {
             Action::RemoveFromIsr { .. }
             | Action::ReorderAndElect { .. }
             | Action::ElectPreferred { .. } => {
-                self.move_leaders(step, lease, &mut open_request).await
+                self.move_leaders(step, lease, &mut open_request, &mut only_elected)
+                    .await
             }
             Action::Unregister { broker } => self.unregister(*broker, lease).await,
             // On a node that has an `isolate.command`, `adapters/isolation.rs` runs it, and the
@@ -250,6 +264,7 @@ impl<N: Network> StepSender<N> {
         Applied {
             result,
             open_request,
+            only_elected,
         }
     }
 
@@ -297,9 +312,10 @@ impl<N: Network> StepSender<N> {
         step: &Step,
         lease: SendLease,
         open_request: &mut Option<OpenRequest>,
+        only_elected: &mut bool,
     ) -> Result<StepStatus, ApplyError> {
         let mut preference = PeerPreference {
-            excluded: brokers_to_avoid(&step.action),
+            excluded: brokers_to_avoid(step),
             responsive: Vec::new(),
         };
 
@@ -314,7 +330,7 @@ impl<N: Network> StepSender<N> {
             newly_throttled,
             forwarder: (forwarder, reassigning),
         } = self
-            .read_before_moving(step.action.moves(), &mut preference, lease)
+            .read_before_moving(&step.action, &mut preference, lease)
             .await?;
         let metadata = merge(&responses)?;
         let PreflightResult {
@@ -323,24 +339,23 @@ impl<N: Network> StepSender<N> {
             mut skipped,
         } = classify_moves(&step.action, &metadata);
 
-        if matches!(step.action, Action::RemoveFromIsr { .. }) {
-            // The request of a fast failover overwrites each partition's list of replicas, whatever
-            // list Kafka has by then. If it is built from an outdated list, it can undo a finished
-            // reassignment. It can also leave replicas at their positions in the list, which can
-            // halt Kafka's controller (`docs/internals/kafka-behaviour.md`). So a partition is left
-            // out if the brokers' responses disagree on its replicas.
-            //
-            // A partition is also left out if its `min.insync.replicas` was just raised, so that
-            // the ISR would be too small without the failed broker (invariant 8).
-            let stale = ready
-                .iter()
-                .filter(|partition| {
-                    !agree_on_replicas(&responses, partition.id)
-                        || self.needs_all_replicas(partition)
-                })
-                .map(|partition| (StepRefusal::Stale, partition.id))
-                .collect();
-            skip(&mut ready, &mut skipped, stale);
+        if let Action::RemoveFromIsr { broker, moves } = &step.action {
+            let unsafe_to_remove = self.unsafe_to_remove(&ready, &responses, &preference);
+            let mut stale = unsafe_to_remove.conflicting;
+
+            // Clients wait for a leader, so an election does not wait for a second broker. The next
+            // plan takes the failed broker out of these ISRs.
+            let unconfirmed = unsafe_to_remove.unconfirmed;
+            *only_elected =
+                !unconfirmed.is_empty() && stale.len() + unconfirmed.len() == ready.len();
+            if *only_elected {
+                stale.extend(&unconfirmed - &electable_partitions(moves, *broker));
+            } else {
+                stale.extend(unconfirmed);
+            }
+
+            let stale = stale.into_iter().map(|id| (StepRefusal::Stale, id));
+            skip(&mut ready, &mut skipped, stale.collect());
         }
 
         // Leave out partitions that are being reassigned, because a new replica order would cancel
@@ -361,6 +376,7 @@ impl<N: Network> StepSender<N> {
 
         if let Action::RemoveFromIsr { broker, moves } = &step.action
             && !ready.is_empty()
+            && !*only_elected
         {
             let mut refused = self
                 .remove_from_isr(*broker, &ready, &forwarder, lease, open_request)
@@ -393,6 +409,41 @@ impl<N: Network> StepSender<N> {
         Ok(step_status(&done, &skipped))
     }
 
+    /// Returns the partitions for which the request of a fast failover must not be sent.
+    ///
+    /// That request overwrites each partition's list of replicas, whatever list Kafka has by then.
+    /// If it is built from an outdated list, it can undo a finished reassignment. It can also leave
+    /// replicas at their positions in the list, which can halt Kafka's controller
+    /// (`docs/internals/kafka-behaviour.md`). One broker's metadata can be outdated, so two must
+    /// show the same list, unless only one still responds to pings.
+    fn unsafe_to_remove(
+        &self,
+        ready: &[ReadyPartition],
+        responses: &[Arc<ClusterMetadata>],
+        preference: &PeerPreference,
+    ) -> UnsafeToRemove {
+        let mut survivors = self.brokers(&preference.excluded);
+        survivors.retain(|broker| self.client.known.responds(*broker));
+        let confirmations_min = survivors.len().clamp(1, 2);
+
+        let mut found = UnsafeToRemove::default();
+        for partition in ready {
+            let lists: Vec<&Vec<BrokerId>> = responses
+                .iter()
+                .filter_map(|response| response.partitions.get(&partition.id))
+                .map(|known| &known.replicas)
+                .collect();
+            let disagree = lists.iter().any(|list| Some(list) != lists.first());
+
+            if disagree || self.needs_all_replicas(partition) {
+                found.conflicting.insert(partition.id);
+            } else if lists.len() < confirmations_min {
+                found.unconfirmed.insert(partition.id);
+            }
+        }
+        found
+    }
+
     fn needs_all_replicas(&self, partition: &ReadyPartition) -> bool {
         let by_topic = self.client.known.min_isr();
         by_topic
@@ -408,10 +459,11 @@ impl<N: Network> StepSender<N> {
     /// would use up the step's time limit, so all reads run in parallel.
     async fn read_before_moving(
         &self,
-        moves: &[Move],
+        action: &Action,
         preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<FreshReadings<N::Connection>, ApplyError> {
+        let moves = action.moves();
         let topics = &moves
             .iter()
             .flat_map(|moved| moved.partitions.iter())
@@ -434,9 +486,19 @@ impl<N: Network> StepSender<N> {
         )
         .map(|(new, lowered)| &new | &lowered);
 
+        // A fast failover needs a second broker's metadata (`unsafe_to_remove`), so a slow one is
+        // worth a longer wait.
+        let second_within = match action {
+            Action::RemoveFromIsr { .. } => RECHECK_TIMEOUT.max(self.remaining(lease)? / 2),
+            _ => RECHECK_TIMEOUT,
+        };
+
         if !is_slow(fastest) {
-            let (responses, newly_throttled) =
-                join(self.read_again(topics, preference, lease), settings).await;
+            let (responses, newly_throttled) = join(
+                self.read_again(topics, preference, second_within, lease),
+                settings,
+            )
+            .await;
             return Ok(FreshReadings {
                 responses: responses?,
                 newly_throttled,
@@ -458,7 +520,7 @@ impl<N: Network> StepSender<N> {
 
         let mut for_metadata = preference.clone();
         let (responses, newly_throttled, forwarder) = join3(
-            self.read_again(topics, &mut for_metadata, lease),
+            self.read_again(topics, &mut for_metadata, second_within, lease),
             settings,
             self.find_forwarder(preference, lease),
         )
@@ -571,14 +633,16 @@ impl<N: Network> StepSender<N> {
             skip(ready, skipped, refused);
         }
 
-        if ready.is_empty() {
+        // A partition that keeps its leader gets no election. If that request arrived late, it could
+        // return the leadership to a broker that Kafka has replaced meanwhile.
+        let to_elect = ready.iter().filter(|partition| !partition.keeps_leader);
+        if to_elect.clone().next().is_none() {
             return Ok(());
         }
 
-        let partitions = ready.iter().map(|partition| partition.id).collect();
         let request = Request::ElectLeaders {
             kind: ElectionKind::Preferred,
-            partitions,
+            partitions: to_elect.map(|partition| partition.id).collect(),
         };
         let refused = match self.send_for_partitions(request, preference, lease).await {
             Ok(refused) => refused,
@@ -598,7 +662,11 @@ impl<N: Network> StepSender<N> {
         preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<Arc<ClusterMetadata>, ApplyError> {
-        merge(&self.read_again(topics, preference, lease).await?)
+        merge(
+            &self
+                .read_again(topics, preference, RECHECK_TIMEOUT, lease)
+                .await?,
+        )
     }
 
     /// Reads the metadata of these topics again, and returns the responses of up to two brokers
@@ -607,6 +675,7 @@ impl<N: Network> StepSender<N> {
         &self,
         topics: &BTreeSet<TopicId>,
         preference: &mut PeerPreference,
+        second_within: Duration,
         lease: SendLease,
     ) -> Result<Vec<Arc<ClusterMetadata>>, ApplyError> {
         let within = self.remaining(lease)?;
@@ -619,7 +688,7 @@ impl<N: Network> StepSender<N> {
                 topics,
                 BROKERS_PER_QUERY,
                 within,
-                RECHECK_TIMEOUT,
+                second_within,
             )
             .await;
         // If the read has used up the time limit, fail with `Expired` here. An empty result would
@@ -1009,17 +1078,6 @@ fn merge(responses: &[Arc<ClusterMetadata>]) -> Result<Arc<ClusterMetadata>, App
     ClusterMetadata::merge_responses(responses.iter().cloned()).ok_or_else(|| {
         ApplyError::Unreachable("no broker returned its metadata in time".to_owned())
     })
-}
-
-/// Returns whether at least one of the metadata responses contains the partition, and all that do
-/// show the same list of replicas.
-fn agree_on_replicas(responses: &[Arc<ClusterMetadata>], id: PartitionId) -> bool {
-    let lists: BTreeSet<_> = responses
-        .iter()
-        .filter_map(|response| response.partitions.get(&id))
-        .map(|partition| &partition.replicas)
-        .collect();
-    lists.len() == 1
 }
 
 /// Returns the partitions that the failed broker leads, and whose new leader comes first in the new

@@ -364,6 +364,7 @@ pub fn plan() -> Plan {
     let unfit = |id, why| candidate(id, CandidateResult::Ineligible(why));
     Plan {
         parent: None,
+        next_leaders: Vec::new(),
         also_failed: [].into(),
         origin: Origin::Finding {
             kind: FindingKind::LeaderUnreachable,
@@ -453,6 +454,7 @@ fn outcome() -> Outcome {
             refused: not,
         },
         kafka_message: None,
+        only_elected: false,
     };
 
     Outcome {

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::tracker::BrokerTracker;
+use crate::readings::Readings;
 use tanist_failover::detect::ClusterHealth;
 use tanist_failover::plan::failover_kind;
 use tanist_failover::policy::Policy;
@@ -94,9 +95,8 @@ struct FailingLeader {
 struct AskedPartition {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
-    /// The leader epoch when the followers were asked. `leader_epoch` can be higher, but there has
-    /// been no election since.
-    epoch_at_read: LeaderEpoch,
+    /// The oldest epoch since which there has been no election. It is at most `leader_epoch`.
+    leads_since: LeaderEpoch,
     read: u64,
     ends: BTreeMap<BrokerId, LogEndOffset>,
 }
@@ -131,7 +131,7 @@ impl FreshLogEndOffsets {
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
         let mut probes = Vec::new();
         let responding = self.responding_leaders(snapshot, policy);
-        for (follower, partitions) in self.add_missing_partitions(&responding) {
+        for (follower, partitions) in self.add_missing_partitions(&responding, tracker.readings()) {
             if unreachable.contains(&follower) {
                 continue;
             }
@@ -218,6 +218,7 @@ impl FreshLogEndOffsets {
     fn add_missing_partitions(
         &mut self,
         responding: &BTreeSet<BrokerId>,
+        readings: &Readings,
     ) -> BTreeMap<BrokerId, Vec<PartitionId>> {
         self.last_read += 1;
 
@@ -233,7 +234,7 @@ impl FreshLogEndOffsets {
             let asked = AskedPartition {
                 leader,
                 leader_epoch: partition.leader_epoch,
-                epoch_at_read: partition.leader_epoch,
+                leads_since: readings.unchanged_leaders.leads_since(id, partition),
                 read: self.last_read,
                 ends: BTreeMap::new(),
             };
@@ -361,12 +362,11 @@ impl AskedPartition {
         had_no_election && is_recent && is_complete
     }
 
-    /// Returns `end` with the partition's current leader epoch, if its own epoch is from the time
-    /// of the read or later. The offset is still valid, because logs diverge only in an election,
-    /// and there has been none since the read.
+    /// Returns `end` with the partition's current leader epoch, if there has been no election since
+    /// its own epoch. The offset is still valid then, because logs diverge only in an election.
     fn in_present_epoch(&self, mut end: LogEndOffset) -> LogEndOffset {
         if let Some(epoch) = &mut end.leader_epoch
-            && (self.epoch_at_read..self.leader_epoch).contains(&*epoch)
+            && (self.leads_since..self.leader_epoch).contains(&*epoch)
         {
             *epoch = self.leader_epoch;
         }

@@ -71,6 +71,9 @@ pub struct ReplicationCulprits {
     pub leaders: BTreeSet<BrokerId>,
     /// These followers do not fetch from other brokers.
     pub followers: BTreeSet<BrokerId>,
+    /// Whether no broker fetches from any other. No single one is to blame then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_everywhere: bool,
 }
 
 impl FreshFailures {
@@ -106,6 +109,8 @@ impl FreshFailures {
                 && !failures.is_down(pair.follower)
                 && !excused.contains(&(*id, pair.follower))
         });
+        failures.culprits.is_everywhere =
+            failures.troubles.is_empty() && readings.fetch_table.has_stopped_everywhere();
         for (broker, evidence) in blamed {
             if evidence.kind.lacks_followers() {
                 failures.culprits.leaders.insert(broker);
@@ -395,11 +400,7 @@ pub fn lost_replicas_by_broker<'a>(
 }
 
 /// Returns whether a partition lacks some of these replicas, and has no others instead.
-pub fn has_only_some_of(
-    replicas: &[BrokerId],
-    id: &PartitionId,
-    metadata: &ClusterMetadata,
-) -> bool {
+fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, metadata: &ClusterMetadata) -> bool {
     metadata.partitions.get(id).is_some_and(|partition| {
         partition.replicas.len() < replicas.len()
             && partition

@@ -3,6 +3,7 @@
 mod daily_traffic;
 mod disks;
 mod fetching;
+mod inherited_waits;
 mod last_isrs;
 mod log_dirs;
 mod log_end_offsets;
@@ -10,6 +11,8 @@ mod lost_records;
 mod response_times;
 mod stuck;
 mod throttles;
+mod trials;
+mod unchanged_leaders;
 mod unread_leader;
 mod waiting_writes;
 
@@ -23,6 +26,7 @@ use std::time::Duration;
 use self::fetching::FetchTable;
 use self::lost_records::Acknowledged;
 use self::waiting_writes::WaitingWrites;
+use tanist_failover::timing::SETTLES_WITHIN;
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::risk::{NoOffsetsTopic, UnavailableProbe};
 use tanist_model::basics::ids::{
@@ -53,6 +57,9 @@ pub use self::log_dirs::BrokerLogDirs;
 pub(super) use self::log_end_offsets::ReplicaLogEndOffset;
 pub use self::log_end_offsets::{BrokerLogEndOffsets, IDLE_AFTER};
 pub use self::response_times::ResponseTimes;
+pub use self::stuck::first_remedies;
+use self::trials::Trials;
+pub(super) use self::unchanged_leaders::UnchangedLeaders;
 pub(super) use self::waiting_writes::UnfetchedRecords;
 pub use self::waiting_writes::WaitingPartition;
 
@@ -76,13 +83,12 @@ pub struct Readings {
     /// Each broker's last reading of its replicas of the partitions that have no leader.
     pub surviving_replicas: BTreeMap<BrokerId, SurvivingReplicasReading>,
     pub last_isrs: LastIsrs,
+    pub(crate) unchanged_leaders: UnchangedLeaders,
     /// For each leader, the records that it has above the high watermark. Writes with `acks=all`
     /// wait until the followers have fetched them.
     waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
     pub(crate) fetch_table: FetchTable,
-    /// The partitions that got a new leader while their `acks=all` writes were stuck, each with its
-    /// high watermark at that time. Tanist tries no second election for them.
-    elected_while_stuck: BTreeMap<PartitionId, Offset>,
+    pub(crate) trials: Trials,
     /// The partitions that got a new leader while their `acks=all` writes waited for a follower.
     /// Each has its high watermark at that election, and the time at which the metadata first
     /// showed the new leader.
@@ -375,7 +381,6 @@ impl Readings {
             }
         }
 
-        self.note_elections(&metadata);
         self.note_inherited_waits(&metadata, confirmed_at);
         self.log_end_offsets
             .retain(|broker, _| loads.contains_key(broker));
@@ -390,6 +395,7 @@ impl Readings {
         if let Some(before) = &self.metadata {
             if !Arc::ptr_eq(&before.metadata, &metadata) {
                 self.last_isrs.note(&before.metadata, &metadata);
+                self.unchanged_leaders.note(&before.metadata, &metadata);
             }
 
             for &broker in metadata.brokers.keys() {
@@ -607,6 +613,11 @@ impl Readings {
             writes.measure_lags(*leader, &self.log_end_offsets);
         }
 
+        let deadline = self.stuck_deadline().unwrap_or(SETTLES_WITHIN);
+        self.trials.note_reading(reading, deadline);
+        if let Some(current) = &self.metadata {
+            self.trials.note_rejoined(&current.metadata);
+        }
         self.note_progress(reading);
         self.note_fetches(broker);
         self.note_waits();

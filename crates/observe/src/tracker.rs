@@ -32,6 +32,7 @@ use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeError,
     ProbeKind, ProbeRequest, Reachability, Report,
 };
+use tanist_model::failover::replication::TriedRemedy;
 
 /// Turns the observations of one node into its [`Report`] about all brokers, and keeps its
 /// [`Readings`] of the cluster.
@@ -179,6 +180,16 @@ impl BrokerTracker {
             changed: update.changed || report_now,
             ..update
         }
+    }
+
+    /// Takes in the remedies for stuck partitions that the replicated state has. Each comes with the
+    /// broker that it has taken out of an ISR, or has replaced as leader.
+    pub fn note_remedies<'a>(
+        &mut self,
+        now: Timestamp,
+        tried: impl Iterator<Item = (BrokerId, &'a TriedRemedy)>,
+    ) {
+        self.readings.trials.note_remedies(now, tried);
     }
 
     /// Checks the timeouts, and returns the probes that are due. Must be called regularly, because

@@ -231,8 +231,20 @@ fn plan_text(plan: &Plan) -> String {
         .collect();
     if !reordered.is_empty() {
         parts.push(format!(
-            "restore the order of the replicas of {} without changing the leader",
+            "reorder the replicas of {} without changing the leader",
             count_text(reordered.len(), "partition")
+        ));
+    }
+
+    let next: BTreeSet<BrokerId> = plan
+        .next_leaders
+        .iter()
+        .filter_map(|choice| choice.chosen)
+        .collect();
+    if !next.is_empty() {
+        parts.push(format!(
+            "leave it to Kafka to replace the silent leader, so that Kafka elects {} if it fences it",
+            broker_list(&next)
         ));
     }
     parts.join(", and ")

@@ -537,6 +537,7 @@ mod tests {
                 records_at_risk: Vec::new(),
                 left_in_isr: Vec::new(),
                 choices: Vec::new(),
+                next_leaders: Vec::new(),
             };
 
             let permit =

@@ -45,6 +45,7 @@ impl Kafka {
         let mut kafka = Self {
             version: spec.version,
             settings: spec.settings,
+            waiting_writes: spec.waiting_writes,
             now: spec.start,
             events: EventQueue::default(),
             delays: Delays::new(seed),

@@ -132,6 +132,9 @@ impl Kafka {
         let late = serving
             .map(|(leader, _)| self.late_followers(partition, leader))
             .unwrap_or_default();
+        let has_one_producer = self.waiting_writes.has_one_producer;
+        let is_queued = serving.is_some_and(|(leader, _)| self.holds_up_producer(leader));
+        let last_fetch = serving.and_then(|(leader, _)| self.last_fetch_from(leader));
         if let Some(deposed) = deposed {
             self.acknowledge_after_election(index, deposed, span);
         }
@@ -141,7 +144,7 @@ impl Kafka {
 
         partition.written_until = now;
         let Some((leader, all)) = serving else { return };
-        let committed = if all {
+        let committed = if all && !is_queued {
             whole_records(&mut partition.partial_records.0, flow.acks_all_per_s, span)
         } else {
             0
@@ -154,6 +157,7 @@ impl Kafka {
         let log_end_offset =
             |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
         let hides_a_lag = !all
+            && !has_one_producer
             && partition.in_sync_end(leader).is_none()
             && partition
                 .state
@@ -161,18 +165,31 @@ impl Kafka {
                 .iter()
                 .all(|member| log_end_offset(member) == log_end_offset(&leader));
 
+        let mut last_response = None;
         if let Some(replica) = partition.replica_mut(leader) {
             // Clients have sent one `acks=all` record, which the leader has written. From now on, a
             // follower that does not fetch lags.
             let adds_waiting_record = !all
                 && accepts_acks_all
                 && flow.acks_all_per_s > 0
+                && !is_queued
                 && (hides_a_lag || !replica.has_waiting_records());
+            let is_first_to_wait =
+                adds_waiting_record && replica.high_watermark == replica.log.end();
             replica.log.append(
                 committed
                     .saturating_add(acknowledged_by_leader)
                     .saturating_add(u64::from(adds_waiting_record)),
             );
+            if is_first_to_wait && last_fetch.is_some() {
+                last_response = Some(replica.log.clone());
+            }
+        }
+
+        if let Some((follower, log)) = last_fetch.zip(last_response)
+            && let Some(replica) = partition.replica_mut(follower)
+        {
+            replica.log.copy_from(&log);
         }
 
         if !all || !late.is_empty() {
@@ -204,6 +221,33 @@ impl Kafka {
         }
     }
 
+    /// Returns whether the only producer waits for a response from this leader, because one of its
+    /// partitions has a record that cannot be committed.
+    fn holds_up_producer(&self, leader: BrokerId) -> bool {
+        if !self.waiting_writes.has_one_producer {
+            return false;
+        }
+
+        self.hosted(leader).into_iter().any(|index| {
+            self.partition(index).is_some_and(|partition| {
+                let own = partition.replica(leader);
+                partition.write_rate.acks_all_per_s > 0
+                    && self.leads(index, leader)
+                    && self.accepts_acks_all(partition, leader)
+                    && self.committable_end(partition, leader).is_none()
+                    && own.is_some_and(|own| own.high_watermark < own.log.end())
+            })
+        })
+    }
+
+    /// Returns the follower that gets one more response from this leader, if either is cut off.
+    fn last_fetch_from(&self, leader: BrokerId) -> Option<BrokerId> {
+        let follower = self.waiting_writes.last_fetch?;
+        let is_cut = self.brokers.get(&leader)?.replication_frozen.is_some()
+            || self.brokers.get(&follower)?.is_fetching_frozen;
+        (is_cut && follower != leader).then_some(follower)
+    }
+
     /// Returns the offset up to which records are acknowledged with `acks=all` by now. Includes
     /// records that `append_writes_until_now` has not added to the log yet.
     pub(super) fn committed_by_now(&self, partition: &Partition) -> u64 {
@@ -221,7 +265,10 @@ impl Kafka {
         let log_end_offset = partition
             .replica(leader)
             .map_or(0, |replica| replica.log.end());
-        if flowed == 0 || !self.late_followers(partition, leader).is_empty() {
+        if flowed == 0
+            || self.holds_up_producer(leader)
+            || !self.late_followers(partition, leader).is_empty()
+        {
             known
         } else {
             known.max(log_end_offset.saturating_add(flowed))

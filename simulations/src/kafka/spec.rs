@@ -21,6 +21,7 @@ pub struct ClusterSpec {
     pub controllers: Vec<ControllerId>,
     pub topics: Vec<TopicSpec>,
     pub settings: Settings,
+    pub waiting_writes: WaitingWrites,
 }
 
 /// A broker that exists when the simulation starts.
@@ -56,6 +57,18 @@ pub struct Traffic {
     pub busy: Option<u32>,
     /// `None` means that clients write steadily.
     pub bursts: Option<Bursts>,
+}
+
+/// What becomes of `acks=all` writes when replication stops. By default, each partition gets one
+/// more record, which no follower that is cut off receives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct WaitingWrites {
+    /// Whether one producer writes all `acks=all` records. A broker reads no further request from a
+    /// connection while one waits, so the leader's other partitions get no record meanwhile.
+    pub has_one_producer: bool,
+    /// A follower whose fetch request already waits at a leader when either is cut off. It
+    /// still receives the next record, but cannot tell the leader so.
+    pub last_fetch: Option<BrokerId>,
 }
 
 /// Clients write only at the beginning of each period.
@@ -226,6 +239,7 @@ impl ClusterSpec {
             controllers: isolated_controllers(brokers).to_vec(),
             topics: Vec::new(),
             settings: Settings::stock(version),
+            waiting_writes: WaitingWrites::default(),
         }
     }
 

@@ -233,6 +233,7 @@ impl BugInjector {
                 status,
                 message: None,
                 kafka_message: None,
+                only_elected: false,
                 open_request: None,
             };
 

@@ -21,6 +21,7 @@ use super::command::Span;
 use super::placement::Placement;
 use super::thresholds::{THRESHOLD_KEYS, Thresholds};
 use super::topic::{TOPIC_KEYS, TopicSettings, write_traffic};
+use crate::kafka::spec::WaitingWrites;
 
 /// Stands for a broker without a rack.
 const NO_RACK: &str = "none";
@@ -58,6 +59,9 @@ pub struct WorldSettings {
     pub failover_waits: Duration,
     /// How long a broker must be healthy before it gets leadership back.
     pub failback_after: Duration,
+    /// `act.replace_silent_after`
+    pub replace_silent_after: Duration,
+    pub waiting_writes: WaitingWrites,
     /// How long a broker is the last choice as a new leader after a failover.
     pub cool_down: Duration,
     pub consumers: bool,
@@ -94,6 +98,8 @@ impl Default for WorldSettings {
             rules: false,
             failover_waits: policy.llm.failover_waits,
             failback_after: policy.act.failback_after,
+            replace_silent_after: policy.act.replace_silent_after,
+            waiting_writes: WaitingWrites::default(),
             cool_down: policy.cool_down(),
             consumers: false,
             isolates: false,
@@ -110,7 +116,7 @@ pub(super) const KEYS: &str = "seed, brokers, racks, partitions, replication, mi
     version, tuned, recommended, combined, elr, fast-failover, reviewer, rules, failback-after, \
     cool-down, writes, writes-one, busy, bursts, consumers, isolate, leader, operator, \
     failover-waits, rates, page-size, idle-round, request-size, batch-size, epochs-per-second, \
-    injected-bug";
+    replace-silent-after, one-producer, last-fetch, injected-bug";
 
 impl WorldSettings {
     /// Returns the topics of the world. There is at least one.
@@ -177,10 +183,13 @@ impl WorldSettings {
             spec.bursts = topic.traffic.bursts;
         }
 
+        kafka.waiting_writes = self.waiting_writes;
+
         let mut plan = WorldSetup::new(self.seed, kafka);
         plan.policy.mode = self.mode;
         plan.policy.act.fast_failover = self.fast_failover;
         plan.policy.act.failback_after = self.failback_after;
+        plan.policy.act.replace_silent_after = self.replace_silent_after;
         plan.policy.limits.cool_down_max = self.cool_down;
         plan.reviewer = self.reviewer;
         plan.policy.llm.failover_waits = self.failover_waits;
@@ -361,6 +370,9 @@ impl WorldSettings {
                 self.reviewer = value.parse().map_err(|_| names.to_owned())?;
             }
             "failback-after" => self.failback_after = span(value)?,
+            "replace-silent-after" => self.replace_silent_after = span(value)?,
+            "one-producer" => self.waiting_writes.has_one_producer = switch(value)?,
+            "last-fetch" => self.waiting_writes.last_fetch = Some(broker(value)?),
             "cool-down" => self.cool_down = span(value)?,
             "failover-waits" => self.failover_waits = span(value)?,
             "leader" => self.leader = Some(broker(value)?),
@@ -458,6 +470,11 @@ impl fmt::Display for WorldSettings {
             ("tuned", self.tuned, usual.tuned),
             ("recommended", self.recommended, usual.recommended),
             ("combined", self.combined, usual.combined),
+            (
+                "one-producer",
+                self.waiting_writes.has_one_producer,
+                usual.waiting_writes.has_one_producer,
+            ),
             ("elr", self.elr, usual.elr),
         ] {
             if value != default {
@@ -467,6 +484,16 @@ impl fmt::Display for WorldSettings {
 
         if self.reviewer != usual.reviewer {
             write!(f, " reviewer={}", self.reviewer)?;
+        }
+        if let Some(follower) = self.waiting_writes.last_fetch {
+            write!(f, " last-fetch={follower}")?;
+        }
+        if self.replace_silent_after != usual.replace_silent_after {
+            write!(
+                f,
+                " replace-silent-after={}",
+                Span(self.replace_silent_after)
+            )?;
         }
         if self.failback_after != usual.failback_after {
             write!(f, " failback-after={}", Span(self.failback_after))?;

@@ -1,7 +1,7 @@
 //! Formats the events of a simulation as timeline lines: time, kind and a short text. The audit
 //! records hold the details.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster_watcher::ClusterChange;
@@ -28,6 +28,7 @@ use tanist_text::render::{
 };
 
 use super::settings::WorldSettings;
+use tanist_model::failover::plan::Precondition;
 
 /// The timeline shows "..." in place of a setting's value that is longer than this, such as a list
 /// of replicas.
@@ -227,7 +228,7 @@ fn record_text(
             "outcome",
             format!("{incident}done by the plan of {}", joint.incident),
         ),
-        Body::RequestEnded { request, why } => (
+        Body::RequestEnded { request, why, .. } => (
             "request",
             format!(
                 "{incident}{}",
@@ -391,6 +392,16 @@ fn step_text(step: &Step) -> String {
         "partition",
     );
 
+    // The followers that the step puts right behind a leader which does not respond.
+    let next_leaders: BTreeSet<BrokerId> = moves
+        .iter()
+        .filter(|moved| {
+            step.preconditions
+                .contains(&Precondition::StillUnreachable(moved.new_leader))
+        })
+        .filter_map(|moved| moved.new_replicas.get(1).copied())
+        .collect();
+
     let action = match &step.action {
         Action::RemoveFromIsr { broker, .. } if leaders.is_empty() => {
             format!("take {broker} out of the ISR of {partitions}")
@@ -401,6 +412,10 @@ fn step_text(step: &Step) -> String {
         Action::Isolate { broker } => format!("isolate {broker}"),
         Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => step.name().to_owned(),
+        Action::ReorderAndElect { .. } if !next_leaders.is_empty() => {
+            let next = brokers_text(&Vec::from_iter(next_leaders));
+            format!("put {next} next in line for {partitions}")
+        }
         Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } if leaders.is_empty() => {
             format!("restore the order of {partitions}")
         }

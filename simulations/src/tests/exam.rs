@@ -100,7 +100,10 @@ fn lagging_follower() -> [ExamQuestion; 2] {
 }
 
 fn hang() -> [ExamQuestion; 2] {
-    let case = Case::play("mode=approve", &["hang b1", "run 6s"]);
+    let case = Case::play(
+        "mode=approve replace-silent-after=3s",
+        &["hang b1", "run 6s"],
+    );
     case.pair("hang", "the new leader hangs too", |decision| {
         let chosen = first_choice(decision);
         let snapshot = &mut decision.snapshot;

@@ -83,6 +83,7 @@ async fn doctor(quirk: Quirk, mode: Mode) -> (String, ExitStatus) {
         mode_source: ModeSource::SettingsFile,
         fast_failover: settings.policy.act.fast_failover,
         timeout: settings.policy.detect.timeout,
+        replace_silent_after: settings.policy.silence_before_election(),
         failover_waits: settings.policy.llm.failover_waits,
         isolate_after: None,
     };

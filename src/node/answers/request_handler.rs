@@ -78,6 +78,7 @@ pub(crate) struct RequestHandler {
     pub(crate) clock: NodeClock,
     pub(crate) answer_settings: AnswerSettings,
     pub(crate) detect_timeout: Duration,
+    pub(crate) replace_silent_after: Duration,
     pub(crate) failover_waits: Duration,
     pub(crate) isolate_after: Option<Duration>,
     pub(crate) alerts: AlertsSection,
@@ -276,6 +277,7 @@ impl RequestHandler {
             mode_source,
             fast_failover: status.fast_failover,
             timeout: self.detect_timeout,
+            replace_silent_after: self.replace_silent_after,
             failover_waits: self.failover_waits,
             isolate_after: self.isolate_after,
         };

@@ -26,7 +26,8 @@ fn outlooks(checkup: &Checkup) -> Vec<Outlook> {
         has_fast_failover: checkup.may(Ability::RemoveFromIsr)
             && checkup.no_fast_failover().is_none(),
         smaller_isr_helps: false,
-        timeout: checkup.settings.timeout,
+        silence: checkup.settings.replace_silent_after,
+        awaits_deadline: false,
         failover_waits: checkup.settings.failover_waits,
         isolate_after: checkup.settings.isolate_after,
     };
@@ -110,6 +111,7 @@ mod tests {
                 mode_source: ModeSource::SettingsFile,
                 fast_failover: FastFailover::Tested,
                 timeout: Duration::from_secs(3),
+                replace_silent_after: Duration::from_secs(15),
                 failover_waits: Duration::ZERO,
             },
         }

@@ -47,6 +47,7 @@ fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
             mode_source: ModeSource::RunningNode,
             fast_failover: FastFailover::Tested,
             timeout: Duration::from_secs(3),
+            replace_silent_after: Duration::from_secs(15),
             failover_waits: Duration::ZERO,
         },
     };
@@ -78,9 +79,9 @@ fn doctor_says_first_whether_tanist_is_ready() {
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST  NEW CLIENTS: ACKS=ALL  OTHER REQUESTS
         the process dies        about 10 s      about 10 s   about 10 s             about 0.4 s
-        the process hangs       about 60 s      about 60 s   about 10 s             about 3.4 s
-        the host is lost        about 60 s      about 60 s   about 10 s             about 3.4 s
-        clients cannot connect  until repaired  about 60 s   about 3.4 s            about 3.4 s
+        the process hangs       about 60 s      about 60 s   about 10 s             about 10 s
+        the host is lost        about 60 s      about 60 s   about 10 s             about 10 s
+        clients cannot connect  until repaired  about 60 s   about 15.4 s           about 15.4 s
         the disk hangs          until repaired  about 60 s   about 43 s             about 3.4 s
         followers cannot fetch  until repaired  about 6.4 s  about 6.4 s            about 0 s
         These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
@@ -116,11 +117,17 @@ fn doctor_says_first_whether_tanist_is_ready() {
         # Transactional producers: librdkafka
         socket.connection.setup.timeout.ms=2000
 
+        # Tanist: tanist.toml, in the section [act]
+        replace_silent_after = "3s"
+
           gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With these
                     settings and Kafka alone, they paused for about 10 s.
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+                  Tanist then replaces a silent leader before Kafka would. If that leader is only cut off, with
+                    producers on its side, the election deletes the records that it has acknowledged meanwhile with
+                    acks=1.
           limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the lost host. Do
                     not shorten socket.timeout.ms for transactional producers: that can cause a fatal error.
 
@@ -169,9 +176,9 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST  NEW CLIENTS: ACKS=ALL  OTHER REQUESTS
         the process dies        about 10 s      about 10 s   about 10 s             about 0.4 s
-        the process hangs       about 60 s      about 60 s   about 10 s             about 3.4 s
-        the host is lost        about 60 s      about 60 s   about 10 s             about 3.4 s
-        clients cannot connect  until repaired  about 60 s   about 3.4 s            about 3.4 s
+        the process hangs       about 60 s      about 60 s   about 10 s             about 10 s
+        the host is lost        about 60 s      about 60 s   about 10 s             about 10 s
+        clients cannot connect  until repaired  about 60 s   about 15.4 s           about 15.4 s
         the disk hangs          until repaired  about 60 s   about 43 s             about 3.4 s
         followers cannot fetch  until repaired  about 6.4 s  about 6.4 s            about 0 s
         These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
@@ -199,11 +206,17 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
         # Transactional producers: librdkafka
         socket.connection.setup.timeout.ms=2000
 
+        # Tanist: tanist.toml, in the section [act]
+        replace_silent_after = "3s"
+
           gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With these
                     settings and Kafka alone, they paused for about 10 s.
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+                  Tanist then replaces a silent leader before Kafka would. If that leader is only cut off, with
+                    producers on its side, the election deletes the records that it has acknowledged meanwhile with
+                    acks=1.
           limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the lost host. Do
                     not shorten socket.timeout.ms for transactional producers: that can cause a fatal error.
 
@@ -267,11 +280,17 @@ fn doctor_says_what_happens_without_permission_to_fail_over() {
         # Transactional producers: librdkafka
         socket.connection.setup.timeout.ms=2000
 
+        # Tanist: tanist.toml, in the section [act]
+        replace_silent_after = "3s"
+
           gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With these
                     settings and Kafka alone, they paused for about 10 s.
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+                  Tanist then replaces a silent leader before Kafka would. If that leader is only cut off, with
+                    producers on its side, the election deletes the records that it has acknowledged meanwhile with
+                    acks=1.
           limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the lost host. Do
                     not shorten socket.timeout.ms for transactional producers: that can cause a fatal error.
 

@@ -52,6 +52,7 @@ impl Actuator for NoKafka {
         Applied {
             result,
             open_request: None,
+            only_elected: false,
         }
     }
 

@@ -15,10 +15,11 @@ use crate::state::{Incident, State};
 use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
 use tanist_failover::guard::loss_beyond_limit;
 use tanist_failover::plan::{held_by_throttle, is_all_restored};
-use tanist_failover::policy::Policy;
+use tanist_failover::policy::{Mode, Policy};
 use tanist_failover::timing::{
     DOWN_MAX, FENCED_WITHIN, PAST_EVENT_SHOWN_FOR, PERSISTENT_AFTER, SHUT_DOWN_MAX,
 };
+use tanist_failover::votes::count_votes;
 use tanist_failover::votes::{authentication_failure, is_slower_than_most};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
@@ -802,7 +803,7 @@ fn outage_levels(
         snapshot, state, ..
     } = situation;
     let is_planned = brokers.iter().all(was_shut_down);
-    let mut levels = partition_levels(brokers, partitions);
+    let mut levels = partition_levels(brokers, partitions, situation);
 
     let is_any_down = brokers
         .iter()
@@ -891,7 +892,11 @@ fn outage_levels(
 fn partition_levels(
     brokers: &[FailedBroker],
     partitions: &AffectedPartitions,
+    situation: Situation<'_>,
 ) -> Vec<(AlertLevel, Duration)> {
+    let Situation {
+        snapshot, policy, ..
+    } = situation;
     let is_planned = brokers.iter().all(was_shut_down);
     let mut levels = Vec::new();
 
@@ -922,10 +927,21 @@ fn partition_levels(
                 Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_)))
             )
         });
+        // Tanist replaces a silent leader late, and will do so unless something holds it back.
+        let will_be_replaced = policy.mode == Mode::Auto
+            && brokers.iter().all(|failed| {
+                count_votes(failed.broker, snapshot, policy).is_only_silent()
+                    && matches!(
+                        failed.response,
+                        Response::None | Response::FailedOver { .. }
+                    )
+            });
         let after = if is_planned {
             PLANNED_OFFLINE_MAX
         } else if no_other_can_lead {
             FAILOVER_TIME
+        } else if will_be_replaced {
+            FENCED_WITHIN.max(policy.wait_for_kafka() + FAILOVER_TIME)
         } else {
             // Page only after Kafka has had the time to fence the broker and elect other leaders.
             FENCED_WITHIN

@@ -50,10 +50,6 @@ const LOSS_CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 /// ticket. Another tool may be changing the topic step by step.
 const FEWER_REPLICAS_MAX: Duration = Duration::from_mins(2);
 
-/// How long a broker without an incident may lack the replicas that it has lost before Tanist
-/// raises a ticket. Tanist usually gives them back sooner.
-const LOST_REPLICAS_MAX: Duration = Duration::from_mins(20);
-
 /// Returns the brokers that keep a partition from being healthy.
 fn lacking(partition: &UnhealthyPartition) -> impl Iterator<Item = &BrokerId> {
     partition.missing.iter().chain(&partition.blame.down)
@@ -370,15 +366,20 @@ fn stuck_followers(
     }
 
     let culprits = failures.culprits.clone();
-    if !all_leaders.is_disjoint(&culprits.leaders) {
+    if culprits.is_everywhere && !stuck.followers.is_empty() {
         StuckFollowers {
-            followers: BTreeSet::new(),
+            is_everywhere: true,
+            ..stuck
+        }
+    } else if !all_leaders.is_disjoint(&culprits.leaders) {
+        StuckFollowers {
             leaders: culprits.leaders,
+            ..StuckFollowers::default()
         }
     } else if !stuck.followers.is_disjoint(&culprits.followers) {
         StuckFollowers {
             followers: culprits.followers,
-            leaders: BTreeSet::new(),
+            ..StuckFollowers::default()
         }
     } else {
         stuck
@@ -578,7 +579,6 @@ pub(super) fn broker_lost_replicas_problem(
         ..
     } = situation;
 
-    let incident = state.incident_of(broker);
     let loss = ReplicaLoss {
         broker,
         partitions: lost,
@@ -592,16 +592,16 @@ pub(super) fn broker_lost_replicas_problem(
         mode: policy.mode,
     };
 
-    // If the broker has no incident, wait longer before the alert, because another tool may be
-    // changing the topics.
-    let (ticket_after, page_after) = match incident {
-        Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
-        None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),
-    };
     let text = replica_loss(&loss, &snapshot.metadata);
-    let mut problem = AlertProblem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
+    let mut problem = AlertProblem::ticket(
+        format!("lost-replicas-{broker}"),
+        text,
+        LOSS_CONFIRMED_AFTER,
+    );
     if loss.switched_off || loss.with_one_replica > 0 {
-        problem.levels.push((AlertLevel::Page, page_after));
+        problem
+            .levels
+            .push((AlertLevel::Page, LOSS_CONFIRMED_AFTER));
     }
 
     problem

@@ -1,11 +1,9 @@
 //! Gives a broker the replicas back that it has lost during a failover, as a person would with
 //! `tanist change return`.
 //!
-//! Tanist does so only if the replica order that it has saved from before the failover proves the
-//! loss. If a partition merely has fewer replicas than the others of its topic, another tool may
-//! want that, so Tanist only alerts.
+//! Tanist does so only if its own request can have removed them. In any other case, another tool
+//! may want fewer replicas, so Tanist only alerts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,10 +21,6 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::settings::changeable::FAST_FAILOVER;
-
-/// How long replicas must be missing before Tanist gives them back, if no failure of their broker
-/// explains the loss. Another tool may be changing the topic step by step.
-const LOST_FOR: Duration = Duration::from_mins(2);
 
 /// How long a change that gave lost replicas back counts toward `RETURNS_MAX`.
 const REPEAT_AFTER: Duration = Duration::from_hours(1);
@@ -91,11 +85,10 @@ fn is_switched_since(incident: IncidentId, state: &State) -> bool {
         .any(|(name, ..)| name == FAST_FAILOVER)
 }
 
-/// Remembers since when replicas have been missing.
+/// Looks for lost replicas at intervals.
 #[derive(Debug, Default)]
 pub(crate) struct LostReplicas {
     return_check_due_at: Timestamp,
-    brokers: BTreeMap<BrokerId, Timestamp>,
 }
 
 impl LostReplicas {
@@ -115,24 +108,19 @@ impl LostReplicas {
 
         self.return_check_due_at = now.plus(RETURN_CHECK_INTERVAL);
         let lost = state.replicas_to_return(&snapshot.metadata);
-        self.brokers = lost
-            .into_keys()
-            .map(|broker| (broker, self.brokers.get(&broker).copied().unwrap_or(now)))
-            .collect();
 
         // Look only at the changes since the oldest open outage began. An older return of the
         // broker, for example after a drain, says nothing about this loss.
         let (_, oldest) = state.outages().next()?;
         let since = ChangeId(oldest.incident);
-        for (&broker, &lost_since) in &self.brokers {
+        for broker in lost.into_keys() {
             let is_healthy = snapshot.metadata.is_active(broker)
                 && round.health.of(broker).contact == Contact::Reachable
                 && !found.contains(&broker)
                 && !snapshot.constraints.maintenance.contains(&broker);
-            let is_due = state.outage(broker).is_some() || now.since(lost_since) >= LOST_FOR;
 
             let request = ChangeRequest::Return { broker };
-            if is_healthy && is_due && may_request(&request, since, round) {
+            if is_healthy && may_request(&request, since, round) {
                 self.return_check_due_at = now.plus(PLANNING_TIME_MAX);
                 return Some(request);
             }

@@ -4,10 +4,15 @@
 //! But the end of the old leader's epoch in the new leader's log does not move (KIP-101), and all
 //! records that the old leader had beyond that offset are gone. The count is a lower bound, because
 //! the old leader may have written more after its last reading.
+//!
+//! The loss of a silent leader is not counted. It may have taken records for all of its silence, so
+//! a count would be too small by any amount.
 
 use std::collections::BTreeMap;
 
 use crate::event::Effect;
+use tanist_failover::policy::Policy;
+use tanist_failover::votes::count_votes;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::failover::observation::ProbeRequest;
 use tanist_model::failover::outcome::StepStatus;
@@ -36,12 +41,27 @@ struct ReplacedLog {
 impl LossCount {
     /// Just before a step is sent, notes the partitions whose new leader may lack records of the
     /// old one.
-    pub(super) fn begin_step(&mut self, step: &Step, snapshot: &Snapshot, readings: &Readings) {
+    pub(super) fn begin_step(
+        &mut self,
+        step: &Step,
+        snapshot: &Snapshot,
+        policy: &Policy,
+        readings: &Readings,
+    ) {
+        let mut is_silent = BTreeMap::new();
         for election in step.elections(&snapshot.metadata) {
             let id = election.partition;
             let Some(partition) = snapshot.metadata.partitions.get(&id) else {
                 continue;
             };
+
+            if let Some(leader) = election.old_leader
+                && *is_silent
+                    .entry(leader)
+                    .or_insert_with(|| count_votes(leader, snapshot, policy).is_only_silent())
+            {
+                continue;
+            }
 
             let epoch = partition.leader_epoch;
             let known_end = |broker: BrokerId| {

@@ -290,6 +290,7 @@ pub(crate) fn reconciled_outcome(
             step: step.number,
             status,
             kafka_message: None,
+            only_elected: false,
         });
     }
 
@@ -499,6 +500,7 @@ mod tests {
                     step: 1,
                     status: status.clone(),
                     kafka_message: None,
+                    only_elected: false,
                 });
                 format!(" {:.1}", format!("{:?}", outcome_status(&steps)))
             });

@@ -57,7 +57,10 @@ fn next_transition(
     if let Phase::LeadsCanary(canary) = &outage.phase {
         return judge_canary(round, broker, outage.incident, canary, failing);
     }
-    if failing.contains(&broker) || round.step.state.has_intent(outage.incident) {
+    if failing.contains(&broker)
+        || round.health.of(broker).has_gray_votes
+        || round.step.state.has_intent(outage.incident)
+    {
         return None;
     }
 

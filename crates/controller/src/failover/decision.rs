@@ -485,7 +485,7 @@ impl DecisionContext<'_, '_> {
             {
                 let is_recorded =
                     is_would_act_recorded(self.step.state, subject.incident, subject.digest);
-                if is_recorded || !self.may_record_would_act(subject.incident) {
+                if is_recorded || !self.may_record_would_act(subject) {
                     return None;
                 }
 
@@ -591,16 +591,23 @@ impl DecisionContext<'_, '_> {
         })
     }
 
-    fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
-        let Some(id) = incident else { return true };
+    /// Returns whether mode `observe` may record this plan now. The first plan that replaces a silent
+    /// leader is recorded at once, because the estimate for mode `auto` depends on its time.
+    fn may_record_would_act(&mut self, subject: PlanContext<'_>) -> bool {
+        let Some(id) = subject.incident else {
+            return true;
+        };
 
         let now = self.step.now.at;
+        let is_left_to_kafka = subject.plan.leaves_election_to_kafka();
         let last = &mut self.memories.entry(id).or_default().would_act_at;
-        if last.is_some_and(|last| now.since(last) < WOULD_ACT_INTERVAL) {
+        if last.is_some_and(|(at, was_left_to_kafka)| {
+            now.since(at) < WOULD_ACT_INTERVAL && (is_left_to_kafka || !was_left_to_kafka)
+        }) {
             return false;
         }
 
-        *last = Some(now);
+        *last = Some((now, is_left_to_kafka));
         true
     }
 
@@ -867,6 +874,7 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
         records_at_risk: Vec::new(),
         left_in_isr: Vec::new(),
         choices: Vec::new(),
+        next_leaders: Vec::new(),
     }
 }
 

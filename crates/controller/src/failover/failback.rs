@@ -21,7 +21,10 @@ const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (broker, outage) in state.outages() {
-        if found.contains(&broker) || state.has_intent(outage.incident) {
+        if found.contains(&broker)
+            || round.health.of(broker).has_gray_votes
+            || state.has_intent(outage.incident)
+        {
             continue;
         }
 

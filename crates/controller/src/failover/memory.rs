@@ -59,8 +59,9 @@ pub(crate) struct IncidentMemory {
     failback_backoff: Option<(Timestamp, Duration)>,
     /// The last plan, when it ended, and for how long after that it must not run again.
     last_plan: Option<(PlanDigest, Timestamp, Duration)>,
-    /// When `observe` mode last recorded what it would do.
-    pub(super) would_act_at: Option<Timestamp>,
+    /// When `observe` mode last recorded what it would do, and whether that plan left the election to
+    /// Kafka.
+    pub(super) would_act_at: Option<(Timestamp, bool)>,
     /// Since when this trio leader has seen the broker lead its canary partition.
     pub(super) canary_watched_since: Option<Timestamp>,
     /// When the trio leader next reads the log end offsets of the canary partition. The reads are

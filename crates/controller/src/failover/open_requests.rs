@@ -94,6 +94,7 @@ impl OpenRequests {
                     let body = Body::RequestEnded {
                         request: request.clone(),
                         why,
+                        intact: intact(*broker, request, why, round),
                     };
                     round.records.write(IncidentRef::Open(*id), body);
                 }
@@ -235,6 +236,25 @@ fn is_open(state: &State, incident: IncidentId, request: &OpenRequest) -> bool {
         .broker_of(incident)
         .and_then(|broker| state.brokers.get(&broker))
         .is_some_and(|status| status.open_requests.contains(request))
+}
+
+/// Returns the partitions of an ended request that keep their replica on the failed broker.
+fn intact(
+    failed: BrokerId,
+    request: &OpenRequest,
+    why: RequestEnd,
+    round: &DecisionContext<'_, '_>,
+) -> PartitionSet {
+    if why == RequestEnd::GivenUp {
+        return PartitionSet::default();
+    }
+
+    let partitions = &round.snapshot.metadata.partitions;
+    let has_replica = |id: &PartitionId| {
+        let partition = partitions.get(id);
+        partition.is_some_and(|partition| partition.replicas.contains(&failed))
+    };
+    request.partitions.iter().filter(has_replica).collect()
 }
 
 /// Returns the partitions of a request from which Kafka is removing the failed broker's replica,

@@ -396,7 +396,7 @@ pub(super) fn urgent_plan_wait(
         .plan
         .failed_brokers()
         .filter_map(|(broker, _)| state.outage(broker))
-        .filter(|outage| !outage.has_had_plan())
+        .filter(|outage| outage.is_first_failover(subject.plan))
         .collect();
     let is_being_opened = subject.incident.is_none();
     if !failovers_wait(context) || (waiting.is_empty() && !is_being_opened) {

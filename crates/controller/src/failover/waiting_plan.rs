@@ -19,6 +19,9 @@ pub(super) fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Sn
     if old.origin != new.origin || old.also_failed != new.also_failed || old.risk != new.risk {
         return false;
     }
+    if old.leaves_election_to_kafka() != new.leaves_election_to_kafka() {
+        return false;
+    }
 
     let mut old_effects = effects(old);
     old_effects.retain(|(id, _)| snapshot.metadata.partitions.contains_key(id));
@@ -50,22 +53,17 @@ fn effects(plan: &Plan) -> BTreeSet<(PartitionId, Option<BrokerId>)> {
 }
 
 fn are_leaders_as_good(old: &Plan, new: &Plan) -> bool {
-    let old_leaders: BTreeMap<PartitionId, BrokerId> = old
+    let elected = old
         .elections()
-        .flat_map(|moved| moved.partitions.iter().map(|id| (id, moved.new_leader)))
-        .collect();
+        .flat_map(|moved| moved.partitions.iter().map(|id| (id, moved.new_leader)));
+    let next = old.next_leaders.iter().flat_map(|choice| {
+        let partitions = choice.partitions.iter();
+        partitions.filter_map(|id| Some((id, choice.chosen?)))
+    });
+    let old_leaders: BTreeMap<PartitionId, BrokerId> = elected.chain(next).collect();
 
-    new.choices.iter().all(|choice| {
-        let rank = |broker: BrokerId| {
-            let score = choice.candidate(broker)?.score()?;
-            Some((
-                score.standing(),
-                score.lag,
-                score.is_slow,
-                score.promotion,
-                score.has_failed_recently,
-            ))
-        };
+    new.choices.iter().chain(&new.next_leaders).all(|choice| {
+        let rank = |broker: BrokerId| Some(choice.candidate(broker)?.score()?.without_load());
         let best = choice.chosen.and_then(rank);
         choice
             .partitions

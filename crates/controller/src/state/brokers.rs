@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::remedies::note_remedies;
 use super::{OriginalPartitionOrder, State};
 use tanist_failover::plan::write_rate;
 use tanist_failover::policy::{Mode, Policy};
@@ -19,14 +20,13 @@ use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::outcome::{Outcome, StepStatus};
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus, StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Move, Origin, OriginalAssignment, Plan, Purpose};
 use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
-use tanist_observe::partition_health::has_only_some_of;
 
 /// A committed transition that cannot follow the phase of its broker. The trio leader has a bug.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -144,16 +144,27 @@ impl State {
             .collect()
     }
 
-    /// Returns whether partitions lack replicas that they had before the failover of a broker.
+    /// Returns whether the request of a broker's fast failover can have removed replicas that are
+    /// missing now.
     pub(crate) fn has_lost_replicas_with(
         &self,
         broker: BrokerId,
         metadata: &ClusterMetadata,
     ) -> bool {
-        self.original_orders
-            .iter()
-            .filter(|(_, order)| order.moved_for.contains(&broker))
-            .any(|(partition, order)| has_only_some_of(&order.replicas, partition, metadata))
+        self.lost_replicas(metadata).contains_key(&broker)
+    }
+
+    /// Returns the partitions from which Tanist's own request can have removed the broker's
+    /// replica, each with its replicas from before the outage.
+    pub(super) fn orders_at_risk(
+        &self,
+        broker: BrokerId,
+    ) -> impl Iterator<Item = (&PartitionId, &[BrokerId])> {
+        self.repair(broker)
+            .into_iter()
+            .flat_map(|repair| repair.replicas_at_risk.iter())
+            .filter_map(|id| self.original_orders.get_key_value(&id))
+            .map(|(id, order)| (id, order.replicas.as_slice()))
     }
 
     /// Returns whether Tanist will plan a canary partition for a suspected broker by itself. If
@@ -384,10 +395,11 @@ impl State {
     /// that has ended this wait. Both are stored per broker, so that they still apply if the
     /// brokers later get separate plans.
     pub(super) fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
-        for (broker, _) in decision.plan.iter().flat_map(Plan::failed_brokers) {
+        let Some(plan) = &decision.plan else { return };
+        for (broker, _) in plan.failed_brokers() {
             let status = self.brokers.get_mut(&broker);
             let reviews = match status.and_then(|status| status.outage.as_mut()) {
-                Some(outage) if !outage.has_had_plan() => &mut outage.reviews,
+                Some(outage) if outage.is_first_failover(plan) => &mut outage.reviews,
                 _ => continue,
             };
 
@@ -582,7 +594,13 @@ impl State {
 
         if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
             outage.phase = Phase::Evacuated;
-            end_question(status);
+            // The election may still come. It then gets its own wait for a review, and a question
+            // about its records still holds.
+            if plan.leaves_election_to_kafka() {
+                outage.reviews.awaited_since = None;
+            } else {
+                end_question(status);
+            }
             status.cool_down = Some(CoolDown {
                 cause: kind,
                 until: cool_down_until,
@@ -603,6 +621,7 @@ impl State {
         };
 
         note_outcome(&mut status.repair, plan, outcome);
+        note_remedies(&mut status.repair.tried_remedies, broker, plan, outcome);
         outage.excess_records = outage.excess_records.saturating_add(outcome.excess_records);
 
         let mut has_failed = is_attempt(plan, outcome);
@@ -627,7 +646,12 @@ impl State {
                 Action::RemoveFromIsr {
                     broker: removed,
                     moves,
-                } if *removed == broker => {
+                } if *removed == broker && !result.only_elected => {
+                    let at_risk = replicas_at_risk(moves, &result.status, outcome);
+                    let repair = &mut status.repair;
+                    repair.replicas_at_risk =
+                        repair.replicas_at_risk.iter().chain(at_risk).collect();
+
                     sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
                     outage.has_failover_without_response |= result.status == StepStatus::NoResponse;
                     if let StepStatus::Done { applied, .. } = &result.status {
@@ -671,12 +695,30 @@ impl State {
         }
     }
 
-    pub(super) fn end_request(&mut self, broker: BrokerId, request: &OpenRequest) {
-        if let Some(status) = self.brokers.get_mut(&broker)
-            && let Some(position) = status.open_requests.iter().position(|open| open == request)
-        {
+    /// Notes the end of an open request. `intact` has the partitions whose replicas it has left
+    /// alone.
+    pub(super) fn end_request(
+        &mut self,
+        incident: Option<IncidentId>,
+        request: &OpenRequest,
+        intact: &PartitionSet,
+    ) {
+        let broker = incident.and_then(|id| self.broker_of(id));
+        let Some(status) = broker.and_then(|broker| self.brokers.get_mut(&broker)) else {
+            return;
+        };
+        if let Some(position) = status.open_requests.iter().position(|open| open == request) {
             status.open_requests.remove(position);
         }
+
+        let is_still_open = |id: &PartitionId| {
+            let mut requests = status.open_requests.iter();
+            requests.any(|open| open.partitions.contains(id))
+        };
+        let at_risk = status.repair.replicas_at_risk.iter();
+        status.repair.replicas_at_risk = at_risk
+            .filter(|id| !intact.contains(id) || is_still_open(id))
+            .collect();
     }
 
     pub(super) fn drop_empty_broker_statuses(&mut self, now: LogTime) {
@@ -716,6 +758,31 @@ impl State {
             }
         }
     }
+}
+
+/// Returns the partitions from which the request of a fast failover can have removed a replica:
+/// those that it may have reached, unless Kafka's metadata has shown the planned result.
+fn replicas_at_risk(moves: &[Move], status: &StepStatus, outcome: &Outcome) -> Vec<PartitionId> {
+    let is_open = |id: &PartitionId| {
+        let mut requests = outcome.open_requests.iter();
+        requests.any(|request| request.partitions.contains(id))
+    };
+    let is_unverified = |id: &PartitionId| match status {
+        StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::DryRun => false,
+        StepStatus::NoResponse | StepStatus::NotConfirmed => true,
+        StepStatus::Done { refused, .. } => {
+            outcome.status == OutcomeStatus::Unknown
+                || refused
+                    .iter()
+                    .any(|(why, ids)| *why != StepRefusal::Stale && ids.contains(id))
+        }
+    };
+
+    moves
+        .iter()
+        .flat_map(|moved| moved.partitions.iter())
+        .filter(|id| is_open(id) || is_unverified(id))
+        .collect()
 }
 
 /// Notes which partitions a step of a failover has taken from the broker.

@@ -119,6 +119,7 @@ impl Incident {
                 kind: FindingKind::ClientListenerUnreachable,
                 ..
             } if self.symptoms.partitions_led == 0 => {}
+            Origin::Finding { .. } if plan.leaves_election_to_kafka() => {}
             Origin::Finding { .. } if is_done && !outcome.was_all_left_out() => {
                 self.has_failed_over |= outcome.verified_after().is_some();
             }

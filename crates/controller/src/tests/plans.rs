@@ -86,6 +86,7 @@ fn carry_out_without_response(world: &mut World, request: &OpenRequest) {
             status: StepStatus::NoResponse,
             message: None,
             kafka_message: None,
+            only_elected: false,
             open_request: Some(request.clone()),
         },
     });
@@ -118,6 +119,7 @@ fn response_to_an_ended_request_leaves_an_equal_one_open() {
     let ended = Body::RequestEnded {
         request: request.clone(),
         why: RequestEnd::Responded,
+        intact: Default::default(),
     };
     let at = world.controller.state().last_record_at;
     let record = record_of_n2(at, 0, TERM, world.controller.policy_digest, ended);

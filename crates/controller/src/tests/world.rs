@@ -691,6 +691,7 @@ impl World {
             status,
             message: None,
             kafka_message: None,
+            only_elected: false,
             open_request: None,
         };
         self.event(Event::StepFinished {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hosts::forwarding_timeout;
 use tanist_failover::policy::Policy;
-use tanist_model::audit::record::RECORD_VERSION;
+use tanist_model::audit::record::{OLDEST_RECORD_VERSION, RECORD_VERSION};
 use tanist_model::basics::chain::sha256;
 use tanist_model::basics::ids::{ClusterId, ControllerId, Digest, Listener, Rack};
 use tanist_model::basics::time::Millis;
@@ -59,7 +59,7 @@ pub enum SnapshotFileError {
     #[error("it is not a file of `tanist snapshot`")]
     OtherFormat,
     #[error(
-        "it has version {0}, but this program reads version {RECORD_VERSION}: use the Tanist \
+        "it has version {0}, but this program reads only up to {RECORD_VERSION}: use the Tanist \
          that wrote it, or take a new one"
     )]
     OtherVersion(u16),
@@ -160,7 +160,7 @@ impl ClusterSnapshot {
             .and_then(|line| serde_json::from_slice::<Header>(line).ok())
             .filter(|header| header.format == FORMAT)
             .ok_or(SnapshotFileError::OtherFormat)?;
-        if header.version != RECORD_VERSION {
+        if !(OLDEST_RECORD_VERSION..=RECORD_VERSION).contains(&header.version) {
             return Err(SnapshotFileError::OtherVersion(header.version));
         }
 

@@ -10,6 +10,7 @@ use tanist_failover::detect::ClusterHealth;
 use tanist_failover::evaluate::{
     EvaluatedFinding, PlanningResult, evaluate_finding, evaluate_together,
 };
+use tanist_failover::policy::Policy;
 use tanist_failover::together::group;
 use tanist_model::answer::dry_run::{
     ActionSummary, ControllersAfter, ForecastDecision, ScoredReplica,
@@ -23,11 +24,14 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::failover::outlook::BrokerFailure;
 use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::failover::replication::StuckRemedy;
 use tanist_model::failover::review::{NoReview, PlanStage, Review};
 use tanist_model::failover::snapshot::{MissingData, Snapshot};
+use tanist_model::kafka::metadata::PartitionSet;
 use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_observe::readiness::are_survivors_too_slow;
+use tanist_observe::readings::first_remedies;
 use tanist_review::{build_brief, skipped_review};
 
 /// How long the invented failure has lasted. The nodes know its cause by then.
@@ -271,7 +275,7 @@ impl Failovers {
     }
 
     fn note_scores(&mut self, plan: &Plan) {
-        for choice in &plan.choices {
+        for choice in plan.choices.iter().chain(&plan.next_leaders) {
             let mut scored: Vec<_> = choice
                 .candidates
                 .iter()
@@ -355,13 +359,20 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
         }
     }
 
-    let has_other_traffic = dry_run.metadata.partitions.iter().any(|(id, partition)| {
-        partition.leader.is_some_and(|leader| {
-            !failure.brokers.contains(&leader)
-                && partition.isr.len() > 1
-                && snapshot.records_in_per_sec.get(id, leader).is_some()
-        })
-    });
+    let has_other_traffic = has_other_traffic(dry_run, failure);
+    if failure.fault == BrokerFailure::FollowersCutOff && !has_other_traffic {
+        snapshot.stuck = stuck_partitions(dry_run, failure);
+    }
+
+    // Look at the moment when Tanist replaces a silent leader, unless Kafka fences it before.
+    let policy = &dry_run.cluster.policy;
+    let is_fenced_first = failure.fault.stops_fetching()
+        && dry_run.cluster.session_timeout <= policy.silence_before_election();
+    let waited = if is_fenced_first || policy.wait_for_kafka().is_zero() {
+        None
+    } else {
+        Some(policy)
+    };
 
     for node in failure.lost_nodes.iter().flatten() {
         if let Some(received) = snapshot.reports.get_mut(node) {
@@ -380,13 +391,47 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
                     .loads
                     .get(broker)
                     .map_or(0, |load| load.partitions_led);
-                observe(failure.fault, led, has_other_traffic, observation);
+                observe(failure.fault, led, has_other_traffic, waited, observation);
             }
         }
     }
 
     freeze_lags(&mut snapshot);
     snapshot
+}
+
+/// Returns whether other leaders than the failed ones get records that followers fetch.
+fn has_other_traffic(dry_run: &DryRun<'_>, failure: &Failure) -> bool {
+    let rates = &dry_run.cluster.snapshot.records_in_per_sec;
+    dry_run.metadata.partitions.iter().any(|(id, partition)| {
+        partition.leader.is_some_and(|leader| {
+            !failure.brokers.contains(&leader)
+                && partition.isr.len() > 1
+                && rates.get(id, leader).is_some()
+        })
+    })
+}
+
+/// Returns the remedies for the partitions of the failed leaders, if clients write to all of them
+/// and no follower fetches.
+fn stuck_partitions(dry_run: &DryRun<'_>, failure: &Failure) -> Vec<(StuckRemedy, PartitionSet)> {
+    let mut stuck: BTreeMap<StuckRemedy, Vec<PartitionId>> = BTreeMap::new();
+    for (id, partition, topic) in dry_run.metadata.partitions_with_topics() {
+        let Some(leader) = partition.leader.filter(|id| failure.brokers.contains(id)) else {
+            continue;
+        };
+
+        let mut followers = Vec::from_iter(partition.isr.iter().copied());
+        followers.retain(|member| *member != leader);
+        for remedy in first_remedies(partition, topic, &followers, false) {
+            stuck.entry(remedy).or_default().push(*id);
+        }
+    }
+
+    stuck
+        .into_iter()
+        .map(|(remedy, ids)| (remedy, ids.into_iter().collect()))
+        .collect()
 }
 
 /// Invents the log end offsets that Tanist would read from all followers after a real failure: each
@@ -476,14 +521,15 @@ fn awaited_log_end_offsets(
 }
 
 /// Changes a node's observation of a broker to what the node would see after `fault`. The broker
-/// leads `led` partitions.
+/// leads `led` partitions. With `waited`, a silent broker has used up the wait of that policy.
 ///
 /// `has_other_traffic` says whether other leaders get records. Only such records can show that the
-/// followers of this broker work. Without them, a person decides about `FollowersCutOff`.
+/// followers of this broker work. Without them, its partitions are stuck at the deadline.
 fn observe(
     fault: BrokerFailure,
     led: u32,
     has_other_traffic: bool,
+    waited: Option<&Policy>,
     observation: &mut BrokerObservation,
 ) {
     observation.reachability = match fault {
@@ -495,14 +541,17 @@ fn observe(
     let gray = match fault {
         BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::ClientsCutOff => None,
         BrokerFailure::DiskStalled => Some((FindingKind::DiskStalled, true)),
-        BrokerFailure::FollowersCutOff => Some((FindingKind::FollowersCutOff, has_other_traffic)),
+        BrokerFailure::FollowersCutOff if has_other_traffic => {
+            Some((FindingKind::FollowersCutOff, true))
+        }
+        BrokerFailure::FollowersCutOff => Some((FindingKind::WritesStuck, false)),
     };
     observation.gray_failure = gray.map(|(kind, is_certain)| GrayFailure {
         kind,
         lasts: LASTED,
         partitions: led,
         is_certain,
-        is_overdue: false,
+        is_overdue: !is_certain,
     });
 
     let lags = fault.stops_fetching();
@@ -521,8 +570,14 @@ fn observe(
     if observation.reachability.is_unreachable() {
         // Date the broker's last response before the failure. A later response would contradict the
         // other nodes' votes.
-        let last_response = Some(LASTED.saturating_mul(2));
-        observation.unchanged_for = LASTED;
+        let (unreachable_for, silent_for) = match waited {
+            Some(policy) if fault != BrokerFailure::Crash => {
+                (policy.wait_for_kafka(), policy.silence_before_election())
+            }
+            _ => (LASTED, LASTED.saturating_mul(2)),
+        };
+        let last_response = Some(silent_for);
+        observation.unchanged_for = unreachable_for;
         observation.client_traffic = ClientTraffic::None;
         observation.silent_for = last_response;
         observation.last_success_sent_ago = last_response;

@@ -98,12 +98,12 @@ impl DryRun<'_> {
         };
         let alone = usual_alone + ELECTION_TIME;
 
-        // If the broker hangs, the controllers elect while Tanist still waits for `detect.timeout`.
-        // The two times overlap, so subtract the timeout.
+        // If the broker hangs, the controllers elect while Tanist still waits for it. The two
+        // times overlap, so subtract that wait.
         let delay = if usual.failure == BrokerFailure::Hang {
             NEW_CONTROLLER_REACHED_AFTER
                 .max(ELECTION_TIME + self.cluster.forwarding_timeout)
-                .saturating_sub(self.cluster.policy.detect.timeout)
+                .saturating_sub(self.cluster.policy.silence_before_election())
         } else {
             NEW_CONTROLLER_REACHED_AFTER
         };

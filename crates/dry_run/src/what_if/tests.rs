@@ -107,8 +107,7 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
 
             What Tanist decides
               b1 and b4: Tanist acts: take b1 out of the ISR of 6 partitions and elect new leaders immediately; take b4 out of the
-                ISR of 6 partitions and elect new leaders immediately; restore the order of the replicas of 4 partitions after the
-                previous step.
+                ISR of 6 partitions and elect new leaders immediately; reorder the replicas of 4 partitions after the previous step.
 
             PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG (BEST FIRST)
             t1-1..3     b1   b2           b3           b3 (rack c, 0 records behind), b2 (rack b, 0 records behind)
@@ -233,7 +232,7 @@ fn each_fault_gets_its_finding() {
         One more failure would then stop writes to 6 partitions of t1.
 
         If b1 hangs or loses power now, running applications wait about 60 s, but no topic stops for good.
-        Tanist acts by itself, and writes of new clients work again after about 3.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        Tanist acts by itself, and writes of new clients work again after about 8.9 s. Without it, Kafka replaces the leaders after about 8.9 s.
         Connected producers wait for their own timeout: by default 60 s in librdkafka, and 30 s in Java. Consumer groups can wait longer. For shorter timeouts, see `tanist doctor`.
         It is not known where Kafka's controllers run. This assumes that the active one and a majority survive.
         This assumes that Tanist's own nodes run elsewhere (node.shares_host_with).
@@ -249,7 +248,7 @@ fn each_fault_gets_its_finding() {
         Tanist acts by itself, and writes work again after about 6.2 s. Without it, Kafka does not notice this failure.
 
         If b1 is cut off from clients now, running applications wait about 60 s, but no topic stops for good.
-        Tanist acts by itself, and writes of new clients work again after about 3.2 s. Without it, Kafka does not notice this failure.
+        Tanist acts by itself, and writes of new clients work again after about 15.2 s. Without it, Kafka does not notice this failure.
         Connected producers wait for their own timeout: by default 60 s in librdkafka, and 30 s in Java. Consumer groups can wait longer. For shorter timeouts, see `tanist doctor`.
         This assumes that Tanist cannot connect either. If it can, its plan waits for an approval.
 
@@ -260,6 +259,8 @@ fn each_fault_gets_its_finding() {
 fn plan_that_does_not_run_by_itself_saves_nothing() {
     let mut observing = cluster(SIX);
     observing.policy.mode = Mode::Observe;
+    let mut approving = cluster(SIX);
+    approving.policy.mode = Mode::Approve;
     let cases = [
         (observing, "b1", BrokerFailure::DiskStalled),
         (
@@ -267,8 +268,7 @@ fn plan_that_does_not_run_by_itself_saves_nothing() {
             "b1",
             BrokerFailure::ClientsCutOff,
         ),
-        // No other leader has traffic.
-        (cluster(SIX), "b2", BrokerFailure::FollowersCutOff),
+        (approving, "b2", BrokerFailure::FollowersCutOff),
     ];
 
     assert!(
@@ -346,7 +346,7 @@ fn times_are_those_of_the_slowest_partition_and_client() {
 
     expect![[r#"
         If b1 hangs or loses power now, running applications wait about 11 s (about 60 s if isolate.command cannot reach the host), but no topic stops for good.
-        Tanist acts by itself, and writes of new clients work again after about 3.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        Tanist acts by itself, and writes of new clients work again after about 8.9 s. Without it, Kafka replaces the leaders after about 8.9 s.
         Connected producers wait for their own timeout: by default 60 s in librdkafka, and 30 s in Java. Consumer groups can wait longer. For shorter timeouts, see `tanist doctor`.
         It is not known where Kafka's controllers run. This assumes that the active one and a majority survive.
         This assumes that Tanist's own nodes run elsewhere (node.shares_host_with).
@@ -426,6 +426,7 @@ fn silent_active_controller_needs_short_broker_timeouts() {
     assert_eq!(wait_ms(&view(&combined, "b1", BrokerFailure::Crash)), 4_200);
 
     combined.forwarding_timeout = Duration::from_secs(2);
+    combined.policy.act.replace_silent_after = Duration::from_secs(3);
     assert_eq!(wait_ms(&view(&combined, "b1", BrokerFailure::Hang)), 4_200);
 }
 

@@ -33,6 +33,9 @@ pub struct BrokerHealth {
     pub process: Process,
     /// The gray failure that a majority of the nodes sees now, although the broker responds.
     gray_failure: Option<FindingKind>,
+    /// Whether a majority sees a gray failure, even if of different kinds. The nodes change their
+    /// diagnosis one after the other, and the broker has no finding meanwhile.
+    pub has_gray_votes: bool,
     /// The time since the first node saw it as unreachable. Zero if no node does.
     pub unreachable_for: Duration,
     /// How long ago a node sent the last request to which the broker has responded. Nodes that can
@@ -188,6 +191,9 @@ fn judge(
             .gray_failure
             .map(|(kind, _)| kind)
             .filter(|kind| evidence.shows(*kind)),
+        has_gray_votes: votes::majority_sees(broker, snapshot, policy, |own| {
+            own.gray_failure.is_some()
+        }),
         unreachable_for: evidence.votes.unreachable_for,
         responded_ago: votes::responded_ago(broker, snapshot, policy),
         is_disputed: evidence.votes.unreachable > 0 && evidence.votes.contradicting > 0,

@@ -248,6 +248,21 @@ impl GuardContext<'_> {
             .copied()
     }
 
+    /// Returns whether a majority gets no response from the broker, and has missed one for less than
+    /// `act.replace_silent_after`. Always `false` if that setting asks for no wait.
+    pub(super) fn keeps_leadership(&self, broker: BrokerId) -> bool {
+        let limit = self.policy.act.replace_silent_after;
+        let silent_for_long = self.count(broker, |own| {
+            own.reachability.is_unreachable()
+                && own.silent_for.unwrap_or(own.unchanged_for) >= limit
+        });
+
+        limit > self.policy.detect.timeout
+            && self.unreachable_for(broker).is_some()
+            && !self.mostly_refused(broker)
+            && silent_for_long < usize::from(self.votes_needed())
+    }
+
     /// Returns the brokers that may have failed together with this one.
     ///
     /// Another broker is suspected if one node sees both brokers lag in the metadata log, and it

@@ -88,8 +88,6 @@ struct Total {
     records: u64,
     /// The part of `records` that is beyond the partitions' own limits.
     excess_records: u64,
-    /// The excess records of the earlier steps and plans of the same failover, failback or change.
-    earlier_excess_records: u64,
     /// The followers that lack these records.
     followers: BTreeSet<BrokerId>,
 }
@@ -146,6 +144,8 @@ pub(super) struct PlanLoss {
     /// An estimate for old leaders that stopped responding less than 10 s ago: the new leaders'
     /// missing records or their last lag, whichever is larger.
     likely: Total,
+    /// One of the old leaders that `likely` is about.
+    newly_unreachable: Option<BrokerId>,
     /// Old leaders that may hold records which no reading of their log end offsets shows.
     unread_leaders: BTreeSet<BrokerId>,
     /// Old leaders that take records, and may learn of the election late because they are not known
@@ -157,6 +157,20 @@ pub(super) struct PlanLoss {
     /// The missing records of new leaders that are no longer the best choice: no follower fetched
     /// from the old leader, but now another candidate has caught up with it.
     overtaken: Total,
+    /// The excess records of the earlier steps and plans of the same failover, failback or change.
+    /// They leave less of the limit for `known` and `likely`.
+    earlier_excess_records: u64,
+    /// The excess records that the earlier steps of this plan had in `overtaken`. They are counted
+    /// apart, because a person may have accepted any amount of the other records.
+    earlier_overtaken_records: u64,
+}
+
+/// The part of the limit that one step uses.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct StepExcess {
+    pub(super) records: u64,
+    /// The part of `records` that another follower has by now.
+    overtaken_records: u64,
 }
 
 impl PlanLoss {
@@ -169,8 +183,10 @@ impl PlanLoss {
         let can_wait = plan.origin.can_wait();
         let mut leaders = BTreeMap::new();
         let mut choices = None;
-        let mut loss = Self::default();
-        loss.add_earlier_excess(excess_of_earlier_plans(plan, context));
+        let mut loss = Self {
+            earlier_excess_records: excess_of_earlier_plans(plan, context),
+            ..Self::default()
+        };
 
         for election in steps.iter().flat_map(|step| step.elections(metadata)) {
             let Some(leader) = election.present_leader(metadata) else {
@@ -236,7 +252,8 @@ impl PlanLoss {
                 OldLeader::NewlyUnreachable => {
                     loss.likely
                         .add(missing.records.max(missing.lag_records), missing, follower);
-                    if can_wait || loss.likely.exceeds_limit() {
+                    loss.newly_unreachable = Some(leader);
+                    if can_wait {
                         loss.awaited_leader = Some(leader);
                     }
                     if is_outdated && !can_wait {
@@ -273,16 +290,20 @@ impl PlanLoss {
         loss
     }
 
-    /// Adds the excess records of earlier steps or plans, which leave less of the limit for these
-    /// elections.
-    pub(super) fn add_earlier_excess(&mut self, records: u64) {
-        let earlier = &mut self.known.earlier_excess_records;
-        *earlier = earlier.saturating_add(records);
+    /// Adds an earlier step of the same plan, which leaves less of the limit for these elections.
+    pub(super) fn add_earlier_step(&mut self, step: StepExcess) {
+        self.earlier_excess_records = self.earlier_excess_records.saturating_add(step.records);
+        self.earlier_overtaken_records = self
+            .earlier_overtaken_records
+            .saturating_add(step.overtaken_records);
     }
 
     /// Returns how many records these elections would delete beyond the limits of their partitions.
-    pub(super) fn excess_records(&self) -> u64 {
-        self.known.excess_records
+    pub(super) fn excess(&self) -> StepExcess {
+        StepExcess {
+            records: self.known.excess_records,
+            overtaken_records: self.overtaken.excess_records,
+        }
     }
 
     /// Returns an objection if the elections would delete too many records or an unknown number, or
@@ -318,13 +339,14 @@ impl PlanLoss {
         // the plan waited, so that another follower has caught up. The person has accepted the loss
         // of records that no follower had, and not of records that another new leader would now
         // keep.
-        if self.overtaken.exceeds_limit() {
+        if self.overtaken.exceeds_limit(self.earlier_overtaken_records) {
             wait_for(
                 ElectionObstacle::MissingRecords,
                 self.overtaken.followers,
                 Some(self.overtaken.records),
             )
-        } else if self.known.exceeds_limit() && !accepts_missing_records {
+        } else if self.known.exceeds_limit(self.earlier_excess_records) && !accepts_missing_records
+        {
             wait_for(
                 ElectionObstacle::MissingRecords,
                 self.known.followers,
@@ -343,6 +365,8 @@ impl PlanLoss {
             )
         } else if accepts_missing_records {
             None
+        } else if self.likely.exceeds_limit(self.earlier_excess_records) {
+            self.newly_unreachable.map(Objection::MissingRecordsUnknown)
         } else {
             self.awaited_leader.map(Objection::MissingRecordsUnknown)
         }
@@ -469,7 +493,7 @@ fn lag_objection(plan: &Plan, context: &GuardContext<'_>) -> Option<Objection> {
             }
         }
     }
-    lag.exceeds_limit()
+    lag.exceeds_limit(0)
         .then_some(Objection::FollowersLag(lag.followers))
 }
 
@@ -525,7 +549,7 @@ impl Total {
     ///
     /// Elections without any excess always pass, even if a person has let an earlier plan delete
     /// more than the limit.
-    fn exceeds_limit(&self) -> bool {
-        self.excess_records > EXCESS_RECORDS_MAX.saturating_sub(self.earlier_excess_records)
+    fn exceeds_limit(&self, earlier_excess_records: u64) -> bool {
+        self.excess_records > EXCESS_RECORDS_MAX.saturating_sub(earlier_excess_records)
     }
 }

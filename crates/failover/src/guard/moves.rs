@@ -182,7 +182,12 @@ fn check_move(
     // The request elects the first replica, whatever the plan says.
     let elects_new_leader = !matches!(action, Action::ReorderAndElect { .. })
         || moved.new_replicas.first() == Some(&target);
-    let target_is_unhealthy = context.is_unreachable_target(target) || context.is_lagging(target);
+    // A partition that is only reordered gets no election, so its leader may be the failed broker.
+    let only_reorders = matches!(action, Action::ReorderAndElect { .. })
+        && moved.leader == Some(target)
+        && context.keeps_leadership(target);
+    let target_is_unhealthy =
+        !only_reorders && (context.is_unreachable_target(target) || context.is_lagging(target));
 
     let mut reassigning = Vec::new();
     let mut unsafe_removals = Vec::new();

@@ -1085,13 +1085,24 @@ fn throttle_leaves_an_undo_to_a_person() {
     assert!(ruling.blocking_followers().is_some());
 }
 
+const ELECTS_AT_ONCE: &str = "policy replace-silent-after 3s\n";
+
+#[test]
+fn election_is_held_if_the_leader_turns_out_to_be_only_silent() {
+    let silent = "n1 sees b1 timed-out 400ms\nn2 sees b1 timed-out 400ms\n";
+    assert_eq!(
+        names(&objections(&crashed(""), silent)),
+        ["MissingRecordsUnknown"]
+    );
+}
+
 #[test]
 fn missing_records_leave_a_failover_to_a_person_until_a_crash() {
     let missing =
         "n2 progress b1 0\nmissing-records p0 b2 1101 lag 0\nmissing-records p0 b3 1101 lag 0\n";
     allowed_plan(&crashed(missing));
 
-    let silent = crashed("").replace("refused", "timed-out");
+    let silent = crashed(ELECTS_AT_ONCE).replace("refused", "timed-out");
     for failure in [refused(""), silent, cut_off_from_clients()] {
         let text = format!("{failure}{missing}");
         let (plan, finding, ..) = allowed_plan(&text.replace("1101", "1100"));
@@ -1104,7 +1115,7 @@ fn missing_records_leave_a_failover_to_a_person_until_a_crash() {
 
 #[test]
 fn silent_broker_must_stay_in_an_isr_of_two() {
-    let two_replicas = crashed("p0..p5 led b1 of 1,2 isr 1,2 min 1\n");
+    let two_replicas = crashed("p0..p5 led b1 of 1,2 isr 1,2 min 1\n") + ELECTS_AT_ONCE;
     let silent = "n1 sees b1 timed-out 400ms\nn2 sees b1 timed-out 400ms\n";
     assert_eq!(
         names(&objections(&two_replicas, silent)),

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use super::FailoverKind;
 use super::choose::{TopicKind, kind_of_topic, may_only_pause};
+use super::silent;
 use super::steps::PartitionMove;
 use crate::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
@@ -55,6 +56,7 @@ pub(super) fn left_during_pause(
         return BTreeSet::new();
     }
 
+    let left_to_kafka = silent::left_to_kafka(failed, snapshot, policy);
     let mut affected = Vec::new();
     for (id, partition, topic) in snapshot.metadata.partitions_with_topics() {
         let is_affected = match kind {
@@ -65,7 +67,10 @@ pub(super) fn left_during_pause(
                 .leader
                 .is_some_and(|leader| failed.contains(&leader)),
         };
-        if is_affected && !snapshot.metadata_scope.postpones(id) {
+        let keeps_leader = partition
+            .leader
+            .is_some_and(|leader| left_to_kafka.contains(&leader));
+        if is_affected && !keeps_leader && !snapshot.metadata_scope.postpones(id) {
             affected.push((*id, kind_of_topic(topic)));
         }
     }

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lag::AwaitedBrokers;
+use super::silent;
 use crate::fetch_check::FetchCheck;
 use crate::policy::Policy;
 use crate::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
-use crate::timing::FENCED_WITHIN;
-use crate::votes::{count_votes, gray_failure, is_lagging};
+use crate::votes::{self, count_votes, is_lagging};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::broker_status::BrokerOutage;
 use tanist_model::failover::finding::Finding;
+use tanist_model::failover::observation::LogEndOffset;
 use tanist_model::failover::plan::{
     Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndOffsetsAge, RecordsAtRisk,
 };
@@ -47,9 +49,22 @@ pub(super) struct LeaderChoices<'a> {
     pub(super) choices: Vec<LeaderChoice>,
     /// The partitions that have a candidate, and wait for [`Ineligible::FollowerThrottled`].
     pub(super) throttled: BTreeSet<PartitionId>,
+    /// The choices for the partitions that keep their silent leader, and have a candidate. They are
+    /// in none of the fields above.
+    pub(super) next_leaders: Vec<LeaderChoice>,
+    /// Those of them for which Kafka would elect another follower. Their `leader` is the silent
+    /// one, and their `order` has the chosen follower right behind it.
+    pub(super) reorders: Vec<Target<'a>>,
 }
 
 impl LeaderChoices<'_> {
+    /// Returns the partitions whose election is left to Kafka.
+    pub(super) fn left_to_kafka(&self) -> impl Iterator<Item = PartitionId> {
+        self.next_leaders
+            .iter()
+            .flat_map(|choice| choice.partitions.iter())
+    }
+
     /// Returns a temporary reason that keeps every partition from an election, if they all share
     /// one. A temporary reason ends without a repair.
     pub(super) fn shared_passing_reason(&self) -> Option<Ineligible> {
@@ -134,21 +149,12 @@ fn choose<'a>(
     let only_stuck = finding.concerns_only_stuck_partitions();
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
-    let stalled = followers_to_wait_out(failed, snapshot, policy);
-    let crashed: BTreeSet<BrokerId> = failed
-        .iter()
-        .copied()
-        .filter(|broker| has_crashed(*broker, snapshot, policy))
-        .collect();
-    let fetch_check = FetchCheck::new(snapshot, failed);
+    let mut next_leaders = ChoiceGroups::default();
+    let left_to_kafka = silent::left_to_kafka(failed, snapshot, policy);
+    let postponements = Postponements::new(failed, left_during_pause, snapshot, policy);
+    let only_silent = silent::only_silent(failed, snapshot, policy);
 
-    // Lookups in sorted order are much faster: a separate search per partition would take longer
-    // than scoring it.
-    let mut log_end_offsets = snapshot.log_end_offsets.sorted_lookup();
-    let mut fresh_log_end_offsets = snapshot.fresh_log_end_offsets.sorted_lookup();
-    let mut records_in = snapshot.records_in_per_sec.sorted_lookup();
-    let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
-    let mut ends = Vec::new();
+    let mut lookups = Lookups::new(snapshot);
 
     for (id, partition, topic) in snapshot.metadata.partitions_with_topics() {
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
@@ -159,49 +165,48 @@ fn choose<'a>(
             continue;
         }
 
-        ends.clear();
-        ends.extend(partition.replicas.iter().map(|&broker| ReplicaEnds {
-            broker,
-            regular: log_end_offsets.get(id, broker),
-            fresh: fresh_log_end_offsets.get(id, broker),
-        }));
-
         let kind = kind_of_topic(topic);
-        let load = PartitionLoad {
-            records_per_s: fastest_rate(&mut records_in, id, partition),
-            bytes_per_s: fastest_rate(&mut bytes_in, id, partition),
-            coordinators: u64::from(kind == TopicKind::Internal),
-        };
-
-        let scored = scorer.score_partition(id, partition, &ends, load);
+        let load = lookups.load(id, partition, kind);
+        let scored = scorer.score_partition(id, partition, lookups.ends(id, partition), load);
         let mut candidates = scored.candidates;
         let kafka_choice = scorer.kafka_choice(partition);
         let mut leader = best_candidate(&candidates);
-        let obstacles = fetch_check.obstacles(id, partition, leader);
-        let keeps_returning = snapshot
-            .outage(broker)
-            .is_some_and(|outage| outage.moved_away_twice.contains(id));
-        // Do not elect while a follower's replication throttle is used up. The election would stop
-        // writes until a person acts, whereas the old leader may recover by itself. A crash is the
-        // exception, because Kafka would then elect anyway.
-        let is_throttled = !crashed.contains(&broker)
-            && obstacles
-                .iter()
-                .any(|(_, cause)| *cause == ElectionObstacle::Throttle);
-        let is_stalled = obstacles.iter().any(|(follower, cause)| {
-            *cause == ElectionObstacle::Stalled && stalled.contains(follower)
-        });
-        let why_not = if keeps_returning {
-            Some(Ineligible::KeepsReturning)
-        } else if left_during_pause.contains(id) {
-            Some(Ineligible::MayOnlyPause)
-        } else if is_throttled && leader.is_some() {
-            chosen.throttled.insert(*id);
-            Some(Ineligible::FollowerThrottled)
-        } else {
-            is_stalled.then_some(Ineligible::FollowerStalled)
-        };
-        if let Some(why) = why_not {
+
+        // None of the reasons below to postpone an election applies here, because Kafka will elect
+        // whatever Tanist does.
+        if let Some(best) = leader
+            && left_to_kafka.contains(&broker)
+        {
+            let has_had_plan = snapshot
+                .outage(broker)
+                .is_some_and(BrokerOutage::has_had_plan);
+            let next = silent::next_leader(best, kafka_choice, &candidates, has_had_plan);
+            scorer.assign_leader(next, load);
+            if kafka_choice != Some(next) {
+                chosen.reorders.push(Target {
+                    id: *id,
+                    partition,
+                    leader: broker,
+                    order: silent::order_with_next(&partition.replicas, broker, next),
+                    topic_kind: kind,
+                    unreplicated_records: None,
+                });
+            }
+
+            let result = ChoiceResult {
+                chosen: Some(next),
+                kafka_choice,
+                log_end_offsets: Some(scored.log_end_offsets),
+                gives_up_records: false,
+            };
+            next_leaders.add(result, &candidates, *id, 0);
+            continue;
+        }
+
+        if let Some(why) = postponements.reason(id, partition, broker, leader) {
+            if why == Ineligible::FollowerThrottled {
+                chosen.throttled.insert(*id);
+            }
             leader = None;
             rule_out(&mut candidates, why);
         } else if leader.is_some_and(|leader| waits_for_missing_records(id, broker, leader)) {
@@ -230,10 +235,13 @@ fn choose<'a>(
         order.sort_by_key(|replica| failed.contains(replica));
 
         // The old leader had at least the records of its best follower, whatever its last reading
-        // says.
-        let unreplicated = snapshot
-            .missing_records_of(id, broker, leader)
-            .map(|missing| missing.records.max(records_given_up));
+        // says. A silent one may have acknowledged any number of records since.
+        let unreplicated = match snapshot.missing_records_of(id, broker, leader) {
+            Some(missing) if !only_silent.contains(&broker) => {
+                Some(missing.records.max(records_given_up))
+            }
+            _ => None,
+        };
         chosen.targets.push(Target {
             id: *id,
             partition,
@@ -245,7 +253,114 @@ fn choose<'a>(
     }
 
     chosen.choices = groups.finish(snapshot);
+    chosen.next_leaders = next_leaders.finish(snapshot);
     chosen
+}
+
+/// Looks up the offsets and rates of partitions, which must come in sorted order. A separate search
+/// per partition would take longer than scoring it.
+struct Lookups<'a> {
+    log_end_offsets: SortedLookup<'a, LogEndOffset>,
+    fresh_log_end_offsets: SortedLookup<'a, LogEndOffset>,
+    records_in: SortedLookup<'a, u64>,
+    bytes_in: SortedLookup<'a, u64>,
+    ends: Vec<ReplicaEnds>,
+}
+
+impl<'a> Lookups<'a> {
+    fn new(snapshot: &'a Snapshot) -> Self {
+        Self {
+            log_end_offsets: snapshot.log_end_offsets.sorted_lookup(),
+            fresh_log_end_offsets: snapshot.fresh_log_end_offsets.sorted_lookup(),
+            records_in: snapshot.records_in_per_sec.sorted_lookup(),
+            bytes_in: snapshot.bytes_in_per_sec.sorted_lookup(),
+            ends: Vec::new(),
+        }
+    }
+
+    fn ends(&mut self, id: &PartitionId, partition: &Partition) -> &[ReplicaEnds] {
+        self.ends.clear();
+        self.ends
+            .extend(partition.replicas.iter().map(|&broker| ReplicaEnds {
+                broker,
+                regular: self.log_end_offsets.get(id, broker),
+                fresh: self.fresh_log_end_offsets.get(id, broker),
+            }));
+        &self.ends
+    }
+
+    fn load(&mut self, id: &PartitionId, partition: &Partition, kind: TopicKind) -> PartitionLoad {
+        PartitionLoad {
+            records_per_s: fastest_rate(&mut self.records_in, id, partition),
+            bytes_per_s: fastest_rate(&mut self.bytes_in, id, partition),
+            coordinators: u64::from(kind == TopicKind::Internal),
+        }
+    }
+}
+
+/// The reasons to leave a partition with its failed leader for now, whichever follower is best.
+struct Postponements<'a> {
+    snapshot: &'a Snapshot,
+    fetch_check: FetchCheck<'a>,
+    left_during_pause: &'a BTreeSet<PartitionId>,
+    stalled: BTreeSet<BrokerId>,
+    crashed: BTreeSet<BrokerId>,
+}
+
+impl<'a> Postponements<'a> {
+    fn new(
+        failed: &'a BTreeSet<BrokerId>,
+        left_during_pause: &'a BTreeSet<PartitionId>,
+        snapshot: &'a Snapshot,
+        policy: &Policy,
+    ) -> Self {
+        Self {
+            snapshot,
+            fetch_check: FetchCheck::new(snapshot, failed),
+            left_during_pause,
+            stalled: followers_to_wait_out(failed, snapshot, policy),
+            crashed: failed
+                .iter()
+                .copied()
+                .filter(|broker| has_crashed(*broker, snapshot, policy))
+                .collect(),
+        }
+    }
+
+    /// Returns why `old_leader` keeps the partition, although `best` may be able to take it.
+    fn reason(
+        &self,
+        id: &PartitionId,
+        partition: &Partition,
+        old_leader: BrokerId,
+        best: Option<BrokerId>,
+    ) -> Option<Ineligible> {
+        let obstacles = self.fetch_check.obstacles(id, partition, best);
+        let keeps_returning = self
+            .snapshot
+            .outage(old_leader)
+            .is_some_and(|outage| outage.moved_away_twice.contains(id));
+        // Do not elect while a follower's replication throttle is used up. The election would stop
+        // writes until a person acts, whereas the old leader may recover by itself. A crash is the
+        // exception, because Kafka would then elect anyway.
+        let is_throttled = !self.crashed.contains(&old_leader)
+            && obstacles
+                .iter()
+                .any(|(_, cause)| *cause == ElectionObstacle::Throttle);
+        let is_stalled = obstacles.iter().any(|(follower, cause)| {
+            *cause == ElectionObstacle::Stalled && self.stalled.contains(follower)
+        });
+
+        if keeps_returning {
+            Some(Ineligible::KeepsReturning)
+        } else if self.left_during_pause.contains(id) {
+            Some(Ineligible::MayOnlyPause)
+        } else if is_throttled && best.is_some() {
+            Some(Ineligible::FollowerThrottled)
+        } else {
+            is_stalled.then_some(Ineligible::FollowerStalled)
+        }
+    }
 }
 
 /// Returns the stalled followers for which a partition is better left with its failed leader for now.
@@ -281,12 +396,9 @@ pub(super) fn may_only_pause(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> bool {
-    failed.iter().all(|broker| {
-        let votes = count_votes(*broker, snapshot, policy);
-        let lasts = gray_failure(*broker, snapshot, policy)
-            .map_or(votes.unreachable_for, |(_, lasts)| lasts);
-        votes.is_only_silent() && lasts < FENCED_WITHIN
-    })
+    failed
+        .iter()
+        .all(|broker| votes::may_only_pause(*broker, snapshot, policy))
 }
 
 pub(super) fn has_crashed(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {

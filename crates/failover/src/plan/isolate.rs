@@ -93,5 +93,6 @@ pub fn plan_isolation(origin: Origin, broker: BrokerId, preconditions: Vec<Preco
         records_at_risk: Vec::new(),
         left_in_isr: Vec::new(),
         choices: Vec::new(),
+        next_leaders: Vec::new(),
     }
 }

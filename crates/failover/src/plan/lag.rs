@@ -13,6 +13,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::missing_records::EXCESS_RECORDS_MAX;
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::metadata::PartitionSet;
 
 /// The failed brokers of one plan that are newly unreachable, and have not crashed.
 #[derive(Debug)]
@@ -82,6 +83,13 @@ impl<'a> AwaitedBrokers<'a> {
             .filter_map(|broker| Some(self.snapshot.outage(*broker)?.excess_records))
             .max();
         loss > EXCESS_RECORDS_MAX.saturating_sub(used.unwrap_or(0)) || lag > EXCESS_RECORDS_MAX
+    }
+
+    /// Returns whether the followers of these partitions of `broker` together lag by more than that
+    /// allowance. See [`Self::excess_lag`].
+    pub(super) fn followers_lag(&self, partitions: &PartitionSet, broker: BrokerId) -> bool {
+        let lags = partitions.iter().map(|id| self.excess_lag(&id, broker));
+        lags.fold(0, u64::saturating_add) > EXCESS_RECORDS_MAX
     }
 
     /// Returns how many records beyond the partition's limit `leader` would probably delete.

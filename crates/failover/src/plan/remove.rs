@@ -8,7 +8,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
+use super::choose::{LeaderChoices, kafka_accepts, kind_of_topic, reorder};
+use super::silent;
 use super::steps::PartitionMove;
 use crate::fetch_check::FetchCheck;
 use crate::policy::Policy;
@@ -45,12 +46,12 @@ pub(super) struct Removal<'a> {
     pub(super) then: Option<PartitionMove<'a>>,
 }
 
-/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` names the
-/// new leaders of the partitions that they lead. A broker that is only a slow follower keeps its
-/// own partitions.
+/// Plans the removal of the failed brokers from all ISRs where that is safe. `chosen` names the
+/// new leaders of the partitions that they lead. A slow follower keeps its own partitions,
+/// and so does a silent broker whose replacement is left to Kafka.
 pub(super) fn removals<'a>(
     failed: &BTreeSet<BrokerId>,
-    targets: &[Target<'a>],
+    chosen: &LeaderChoices<'a>,
     left_during_pause: &BTreeSet<PartitionId>,
     finding: &Finding,
     snapshot: &'a Snapshot,
@@ -58,7 +59,8 @@ pub(super) fn removals<'a>(
 ) -> Removals<'a> {
     let keeps_leadership = finding.kind == FindingKind::SlowFollower;
     let only_stuck = finding.concerns_only_stuck_partitions();
-    let new_leaders: BTreeMap<PartitionId, BrokerId> = targets
+    let new_leaders: BTreeMap<PartitionId, BrokerId> = chosen
+        .targets
         .iter()
         .map(|target| (target.id, target.leader))
         .collect();
@@ -79,11 +81,8 @@ pub(super) fn removals<'a>(
         .filter(|broker| is_dead(*broker, snapshot, policy))
         .collect();
 
-    let only_silent: BTreeSet<BrokerId> = failed
-        .iter()
-        .copied()
-        .filter(|broker| count_votes(*broker, snapshot, policy).is_only_silent())
-        .collect();
+    let only_silent = silent::only_silent(failed, snapshot, policy);
+    let left_to_kafka: BTreeSet<PartitionId> = chosen.left_to_kafka().collect();
 
     let slow_reloads = slow_reloads(failed, finding, snapshot, policy);
     let fetch_check = FetchCheck::new(snapshot, failed);
@@ -102,7 +101,7 @@ pub(super) fn removals<'a>(
             continue;
         }
         let is_needless = only_stuck && !snapshot.is_remedy(StuckRemedy::RemoveFromIsr(broker), id);
-        if is_needless || snapshot.metadata_scope.postpones(id) {
+        if is_needless || left_to_kafka.contains(id) || snapshot.metadata_scope.postpones(id) {
             continue;
         }
 

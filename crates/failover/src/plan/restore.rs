@@ -87,6 +87,7 @@ pub(super) fn restore(
         records_at_risk,
         left_in_isr: Vec::new(),
         choices: choices(&changes),
+        next_leaders: Vec::new(),
     })
 }
 

@@ -97,6 +97,9 @@ pub struct CheckupSettings {
     /// `detect.timeout`
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
+    /// `act.replace_silent_after`, or `detect.timeout` if that is longer.
+    #[serde(with = "Millis", rename = "replace_silent_after_ms", default)]
+    pub replace_silent_after: Duration,
     /// `llm.failover_waits`
     #[serde(with = "Millis", rename = "failover_waits_ms", default)]
     pub failover_waits: Duration,

@@ -273,6 +273,9 @@ pub enum IncidentResponse {
     MovedLeadership {
         new_leaders: BTreeSet<BrokerId>,
     },
+    /// The leader was only silent, so Tanist has elected no other. Kafka has replaced it, or it has
+    /// responded again, or both can still happen.
+    LeftToKafka,
     /// The mode was `observe`. In mode `auto`, Tanist would have run its plan or asked a person.
     WouldHaveActed,
     AwaitedApproval,

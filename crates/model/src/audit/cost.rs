@@ -328,7 +328,9 @@ impl CostMeter {
 }
 
 fn frees_all_partitions(plan: &Plan) -> bool {
-    plan.left_in_isr.is_empty() && plan.choices.iter().all(|choice| choice.chosen.is_some())
+    plan.left_in_isr.is_empty()
+        && plan.next_leaders.is_empty()
+        && plan.choices.iter().all(|choice| choice.chosen.is_some())
 }
 
 /// Returns whether a step changes a leader or an ISR, and not only the order of replicas.

@@ -26,6 +26,7 @@ use crate::failover::finding_kind::FindingKind;
 use crate::failover::outcome::{JointFailover, Outcome, StepOutcome};
 use crate::failover::plan::PlanDigest;
 use crate::failover::review::Review;
+use crate::kafka::metadata::PartitionSet;
 use crate::operator::access::{Login, RefusalBatch};
 use crate::operator::notification::Notification;
 use crate::settings::node::{ComparedSetting, NodeSettings};
@@ -126,6 +127,10 @@ pub enum Body {
     RequestEnded {
         request: OpenRequest,
         why: RequestEnd,
+        /// The request's partitions that still have their replica on the failed broker. Empty if
+        /// Tanist has only given up waiting, because the request can then still remove them.
+        #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
+        intact: PartitionSet,
     },
     Review(Box<Review>),
     Approved {

@@ -14,12 +14,13 @@ use super::fast_failover::OpenRequest;
 use super::finding::Finding;
 use super::finding_kind::FindingKind;
 use super::plan::Purpose;
-use super::replication::BlockingFollowers;
+use super::replication::{BlockingFollowers, TriedRemedy};
 use super::review::HoldReason;
 use super::ruling::Objection;
 use crate::basics::ids::{IncidentId, PartitionId, Person};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
+use crate::failover::plan::Plan;
 use crate::kafka::metadata::PartitionSet;
 
 /// How many earlier outages of a broker are remembered.
@@ -134,6 +135,14 @@ pub struct Repair {
     /// this cluster handles the request differently from the tested Kafka releases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_replicas_at_once: bool,
+    /// The partitions from which the request of a fast failover has removed the broker's replica,
+    /// or may have. Tanist adds only these replicas again. Another tool has removed any other.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replicas_at_risk: PartitionSet,
+    /// For each partition, the last time that Tanist took this broker out of its ISR, and the last
+    /// time that it replaced this broker as its leader, because records were not replicated.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tried_remedies: Vec<TriedRemedy>,
     /// The broker's last canary partition, if the followers did not fetch it from the broker. The
     /// failback then waits until they do, or until a person starts the failback again.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -372,6 +381,12 @@ impl BrokerOutage {
     /// Returns whether the outage is past [`Phase::Confirmed`].
     pub fn has_had_plan(&self) -> bool {
         self.phase != Phase::Confirmed
+    }
+
+    /// Returns whether `plan` would be the first of this outage, or the first that replaces the broker
+    /// as a leader.
+    pub fn is_first_failover(&self, plan: &Plan) -> bool {
+        !self.has_had_plan() || (self.moved_away.is_empty() && plan.elections().next().is_some())
     }
 }
 

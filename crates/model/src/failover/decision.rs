@@ -46,6 +46,19 @@ impl Decision {
         self.verdict == DecidedAction::WouldAct && self.ruling == Some(GuardRuling::Allowed)
     }
 
+    /// Returns whether Tanist leaves it to Kafka to replace a silent leader.
+    pub fn leaves_election_to_kafka(&self) -> bool {
+        let has_nothing_to_prepare = matches!(
+            self.verdict,
+            DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::LeftToKafka(_)))
+        );
+        has_nothing_to_prepare
+            || self
+                .plan
+                .as_ref()
+                .is_some_and(Plan::leaves_election_to_kafka)
+    }
+
     /// See [`GuardRuling::blocking_followers`].
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         self.ruling.as_ref()?.blocking_followers()
@@ -189,6 +202,7 @@ impl Inaction {
             | Self::BrokerDown(_)
             | Self::NoPlan(
                 NoPlan::NothingAffected
+                | NoPlan::LeftToKafka(_)
                 | NoPlan::NothingToRestore
                 | NoPlan::NotStableYet
                 | NoPlan::Slow,
@@ -235,6 +249,9 @@ pub enum NoPlan {
     /// The election of these partitions is postponed for the given reason. Other replicas can lead
     /// them as soon as that reason is gone.
     ElectionPostponed(Ineligible, PartitionSet),
+    /// The leader of these partitions is only silent, so Kafka decides when it is replaced. Its
+    /// election would take the follower that Tanist prefers.
+    LeftToKafka(PartitionSet),
     /// Kafka refuses every new order of these partitions, because they have a replica on this
     /// unregistered broker.
     ReplicaUnregistered(BrokerId, PartitionSet),

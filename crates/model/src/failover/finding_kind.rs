@@ -74,8 +74,8 @@ pub struct GrayFailure {
     /// How many partitions show the failure. It can affect more, because Tanist reads only some
     /// partitions every second.
     pub partitions: u32,
-    /// Whether the failure is certain. It is `false` if the same signs can have a harmless cause,
-    /// and a person then decides.
+    /// Whether the failure is certain. It is `false` if stuck partitions are its only sign. A person
+    /// then decides, unless it is overdue.
     pub is_certain: bool,
     /// Whether writes have stood still for half of `replica.lag.time.max.ms`. Doubts about the cause
     /// then no longer delay a failover, because Kafka is about to shrink the ISRs.
@@ -131,6 +131,11 @@ impl FindingKind {
         matches!(self, Self::FollowersCutOff | Self::WritesStuck)
     }
 
+    /// Returns `true` if the broker works, but records are not replicated from it or to it.
+    pub fn stops_replication(self) -> bool {
+        self.lacks_followers() || self == Self::SlowFollower
+    }
+
     /// Returns `true` if the broker keeps connections open, but does not respond to the writes on
     /// them.
     pub fn hangs(self) -> bool {
@@ -156,7 +161,7 @@ impl FindingKind {
             Self::DiskStalled => to.hangs(),
             // A broker that is cut off from the others fails both as a leader and as a follower.
             Self::FollowersCutOff | Self::WritesStuck | Self::SlowFollower => {
-                to.lacks_followers() || to == Self::SlowFollower
+                to.stops_replication()
             }
             _ => to == from,
         };

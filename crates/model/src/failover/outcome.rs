@@ -136,7 +136,7 @@ impl Outcome {
     pub fn successors_of(&self, leader: BrokerId, plan: &Plan) -> BTreeSet<BrokerId> {
         let taken = self
             .applied_moves(plan)
-            .filter(|moved| moved.leader == Some(leader));
+            .filter(|moved| moved.leader == Some(leader) && moved.new_leader != leader);
         taken.map(|moved| moved.new_leader).collect()
     }
 
@@ -227,6 +227,10 @@ pub struct StepOutcome {
     /// Kafka's own words, if it refused the step, or the error of `isolate.command`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_message: Option<String>,
+    /// Whether a step that should take a broker out of the ISRs has only elected the new leaders,
+    /// because no second broker confirmed the partitions' replicas in time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_elected: bool,
 }
 
 /// Whether a step was sent, and what Kafka did with it.

@@ -49,6 +49,10 @@ pub struct Plan {
     /// All candidates for each partition, with their scores or the reason why they are not
     /// eligible.
     pub choices: Vec<LeaderChoice>,
+    /// The same for the partitions that keep their silent leader. The plan does not elect these
+    /// brokers. It only orders the replicas so that Kafka does, if it fences that leader.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_leaders: Vec<LeaderChoice>,
 }
 
 impl Plan {
@@ -93,6 +97,12 @@ impl Plan {
     pub fn elections(&self) -> impl Iterator<Item = &Move> {
         self.moves()
             .filter(|moved| moved.leader != Some(moved.new_leader))
+    }
+
+    /// Returns whether the plan leaves partitions with a silent leader for Kafka to replace, and
+    /// elects no leader itself.
+    pub fn leaves_election_to_kafka(&self) -> bool {
+        !self.next_leaders.is_empty() && self.elections().next().is_none()
     }
 
     /// Returns the broker that the plan isolates. Such a plan has no other step.
@@ -268,7 +278,7 @@ pub enum Action {
     /// stays a replica and rejoins the ISR when it returns.
     RemoveFromIsr { broker: BrokerId, moves: Vec<Move> },
     /// Changes the order of the replicas (`AlterPartitionReassignments`), then elects the preferred
-    /// leaders (`ElectLeaders`).
+    /// leaders (`ElectLeaders`). A partition that keeps its leader gets no election.
     ReorderAndElect { moves: Vec<Move> },
     /// Elects the preferred leaders (`ElectLeaders`). The order is already right.
     ElectPreferred { moves: Vec<Move> },

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::finding_kind::FindingKind;
-use crate::basics::ids::{BrokerId, PartitionId};
+use crate::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use crate::kafka::metadata::{Partition, PartitionSet};
 
 /// Why an election should wait because of one broker. Either the broker would not fetch the
@@ -85,6 +85,16 @@ pub enum StuckRemedy {
     /// to fetch. Tanist uses this if the follower cannot leave the ISR, because the partition needs
     /// it or because no other follower fetches.
     Elect(BrokerId),
+}
+
+/// A remedy that Tanist has applied to partitions whose writes waited. Whether it has helped is not
+/// recorded: each node sees that in the high watermarks of the later leader epochs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TriedRemedy {
+    pub remedy: StuckRemedy,
+    pub partitions: PartitionSet,
+    /// The leader epoch that the remedy has ended.
+    pub leader_epoch: LeaderEpoch,
 }
 
 /// A broker's follower replication throttle that is too low for the traffic that producers write. A

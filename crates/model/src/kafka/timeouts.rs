@@ -34,6 +34,9 @@ pub const BROKER: &[(&str, u32)] = &[
     (FETCH_BACKOFF, 100),
 ];
 
+/// The value of `act.replace_silent_after` that goes with these timeouts, as TOML.
+pub const REPLACE_SILENT_AFTER: &str = "\"3s\"";
+
 /// The timeouts that Tanist recommends for producers and consumers in Java.
 pub const JAVA: &[(&str, u32)] = &[("request.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
 

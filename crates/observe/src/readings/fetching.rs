@@ -2,16 +2,16 @@
 //!
 //! If writes with acks=all wait, one partition cannot show whether its follower does not fetch or
 //! its leader does not deliver. So [`FetchTable`] keeps what is known about each pair of a leader
-//! and a follower, and three rules compare the pairs:
+//! and a follower, and two rules compare the pairs:
 //!
 //! 1. A follower that stands still with two leaders, while others fetch from them, leaves the ISR
 //!    ([`FetchTable::slow_follower`]).
 //! 2. A leader is replaced if no follower fetches from it, and two that stand still do fetch from
 //!    others ([`FetchTable::cut_off_leader`]).
-//! 3. Anything else waits for a deadline. Then the follower leaves the ISR if another one fetches,
-//!    or else it is elected. If neither can help, Tanist only alerts ([`Readings::remedies`]).
 //!
-//! Alerts, `status` and the account of outages apply rules 1 and 2 to every partition whose writes
+//! In any other case, no broker is blamed, and `stuck.rs` tries one remedy after the other.
+//!
+//! Alerts, `status` and the account of outages apply these rules to every partition whose writes
 //! wait. When this node votes on a broker's failure, it leaves out the partitions whose wait may
 //! have a harmless reason ([`Readings::counts_from`]).
 //!
@@ -19,17 +19,13 @@
 //! decides if a failover would delete many acks=1 records, and only a member of the ISR is elected.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::{Readings, WaitingPartition};
-use tanist_failover::timing::{
-    PERSISTENT_AFTER, PROOF_AWAITED_FOR, RECOVERS_WITHIN, REPLICATED_WITHIN, SETTLES_WITHIN,
-};
+use tanist_failover::timing::{PERSISTENT_AFTER, RECOVERS_WITHIN, REPLICATED_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::replication::StuckRemedy;
-use tanist_model::kafka::metadata::{ClusterMetadata, Partition};
+use tanist_model::kafka::metadata::Partition;
 
 /// Which follower fetches from which leader. Nothing is known about a pair that is in neither map.
 ///
@@ -81,7 +77,7 @@ pub(crate) struct GrayEvidence {
     /// Whether the evidence rules out the other brokers as the cause. A plan needs a person's
     /// approval unless this or `is_overdue` is set.
     pub(crate) is_certain: bool,
-    /// Whether the writes have been stuck until the deadline (rule 3 at the top of this file), so
+    /// Whether the writes have been stuck until the deadline, or despite a remedy (`stuck.rs`), so
     /// that a plan may run without a person's approval.
     pub(crate) is_overdue: bool,
 }
@@ -114,31 +110,20 @@ impl FetchTable {
     }
 
     /// Rule 1: blames a follower that has stopped fetching from two leaders that serve other
-    /// followers. `standstills` has one entry for each leader from which it has stopped fetching. A
-    /// leader also counts as serving if other followers merely have the records that this one
-    /// lacks, because producers with acks=all send nothing more while they wait.
-    ///
-    /// If only one of these leaders is seen to serve others, and the follower fetches from no
-    /// leader at all, the follower is blamed without certainty. Alerts then name it, but Tanist
-    /// acts only at the deadline of rule 3.
+    /// followers. `standstills` has one entry for each leader from which it has stopped fetching.
     fn slow_follower(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
-        standstills.retain(|still| still.is_known);
-        let mut with_working_leader = standstills.clone();
-        with_working_leader.retain(|still| {
-            still.others_fetch
-                || self
-                    .fetching_after(still.since)
-                    .any(|pair| pair.leader == still.pair.leader && pair != still.pair)
-        });
+        standstills.retain(|still| still.is_known && self.leader_serves(still));
+        evidence_of(FindingKind::SlowFollower, &standstills)
+    }
 
-        if let [only] = with_working_leader.as_slice()
-            && self
-                .fetching_after(only.since)
-                .all(|pair| pair.follower != only.pair.follower)
-        {
-            return evidence_of(FindingKind::SlowFollower, &standstills, false);
-        }
-        evidence_of(FindingKind::SlowFollower, &with_working_leader, true)
+    /// Returns whether the leader serves another follower. It also does if others merely have the
+    /// records that this one lacks, because producers with acks=all send nothing more while they
+    /// wait.
+    fn leader_serves(&self, still: &Standstill) -> bool {
+        still.others_fetch
+            || self
+                .fetching_after(still.since)
+                .any(|pair| pair.leader == still.pair.leader && pair != still.pair)
     }
 
     /// Rule 2: blames a leader from which no follower fetches, if two of its stalled followers do
@@ -147,32 +132,39 @@ impl FetchTable {
     ///
     /// If the followers fetch from no other leader, the network between all brokers may have
     /// failed. A failover would then help no client, and would delete the records that only this
-    /// leader has. But the followers may also have nothing else to fetch. So unless they have
-    /// stalled with another leader too, this leader is blamed without certainty. A person is then
-    /// asked to approve the failover before the deadline of rule 3.
+    /// leader has.
     fn cut_off_leader(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
         standstills.retain(|still| {
             self.fetching_after(still.since)
                 .all(|pair| pair.leader != still.pair.leader)
         });
 
-        let mut working_followers = 0;
-        let mut fails_elsewhere = false;
-        for still in &standstills {
-            let is_elsewhere =
-                |pair: Pair| pair.follower == still.pair.follower && pair != still.pair;
-            if self.fetching_after(still.since).any(is_elsewhere) {
-                working_followers += 1;
-            } else {
-                fails_elsewhere |= self.waits.keys().copied().any(is_elsewhere);
-            }
-        }
-
-        let is_certain = working_followers >= 2;
-        if !is_certain && fails_elsewhere {
+        let working_followers = standstills.iter().filter(|still| {
+            self.fetching_after(still.since)
+                .any(|pair| pair.follower == still.pair.follower)
+        });
+        if working_followers.count() < 2 {
             return None;
         }
-        evidence_of(FindingKind::FollowersCutOff, &standstills, is_certain)
+        evidence_of(FindingKind::FollowersCutOff, &standstills)
+    }
+
+    /// Returns whether no broker fetches from any other, as far as clients' writes show. Each
+    /// follower that stands still is then a leader without followers too, so no election can help.
+    ///
+    /// The followers must lack records. A single producer stops everywhere as soon as one broker is
+    /// cut off in both directions, and no fetch shows then either.
+    pub(crate) fn has_stopped_everywhere(&self) -> bool {
+        let standstills = self.standstills(|_, _| true);
+        let leaders: BTreeSet<BrokerId> =
+            standstills.iter().map(|still| still.pair.leader).collect();
+        let Some(since) = standstills.iter().map(|still| still.since).max() else {
+            return false;
+        };
+
+        standstills.iter().all(|still| {
+            still.is_known && !still.others_fetch && leaders.contains(&still.pair.follower)
+        }) && self.fetching_after(since).next().is_none()
     }
 
     /// Returns whether the pair's follower has fetched from its leader after `since`. Records that
@@ -213,11 +205,7 @@ impl FetchTable {
 /// Combines a broker's stalled pairs of leader and follower into evidence against it. Returns
 /// `None` for fewer than two pairs: with one, either broker may be the cause, or the link between
 /// them.
-fn evidence_of(
-    kind: FindingKind,
-    standstills: &[&Standstill],
-    is_certain: bool,
-) -> Option<GrayEvidence> {
+fn evidence_of(kind: FindingKind, standstills: &[&Standstill]) -> Option<GrayEvidence> {
     let partitions: BTreeSet<_> = standstills
         .iter()
         .flat_map(|still| &still.partitions)
@@ -227,23 +215,21 @@ fn evidence_of(
         kind,
         since: standstills.iter().map(|still| still.since).min()?,
         partitions: partitions.len(),
-        is_certain,
+        is_certain: true,
         is_overdue: false,
     })
 }
 
-/// This node's votes on which brokers have stalled replication, and the remedies for partitions
-/// that are still stuck at the deadline (rule 3).
+/// This node's votes on which brokers have stalled replication.
 impl Readings {
-    /// Returns the brokers that this node votes to blame for stalled replication, under the three
-    /// rules at the top of this file.
+    /// Returns the brokers that this node votes to blame for stalled replication, under the rules at
+    /// the top of this file and that of `stuck.rs`.
     ///
     /// `epochs_settled_at` says until when followers may be looking for a partition's new leader.
     /// `works_since` gives the end of a broker's last pause or lag in the metadata log, and `None`
     /// while it is silent. Such a broker has a finding of its own.
     pub(crate) fn fetching_votes(
         &self,
-        now: Timestamp,
         epochs_settled_at: &BTreeMap<PartitionId, Timestamp>,
         works_since: impl Fn(BrokerId) -> Option<Timestamp>,
     ) -> BTreeMap<BrokerId, GrayEvidence> {
@@ -260,18 +246,12 @@ impl Readings {
         // This node casts at most one vote against a broker. If the broker fails as a leader and as
         // a follower, the vote against the leader wins, so that it loses its leadership first.
         let mut votes = BTreeMap::new();
-        for (broker, evidence) in self.fetch_table.blame(|_, id| counted.contains(id)) {
-            let asks_person =
-                evidence.kind.lacks_followers() && now.since(evidence.since) >= PROOF_AWAITED_FOR;
-            if evidence.is_certain || asks_person {
-                votes.insert(broker, evidence);
-            }
-        }
+        votes.extend(self.fetch_table.blame(|_, id| counted.contains(id)));
 
-        // Add the votes for partitions that are stuck at the deadline. If the broker is already
+        // Add the votes for partitions that are stuck. If the broker is already
         // blamed in the same role (leader or follower), keep that more precise diagnosis, and only
         // note whether it is overdue.
-        for ((broker, kind), overdue) in self.votes_at_deadline(&works_since) {
+        for ((broker, kind), overdue) in self.votes_for_remedies(&works_since) {
             let known = votes.entry(broker).or_insert(overdue);
             if known.kind.lacks_followers() == kind.lacks_followers() {
                 known.is_overdue = overdue.is_overdue;
@@ -284,7 +264,7 @@ impl Readings {
 
     /// Returns the time from which a partition's waiting writes are evidence against a broker
     /// (rules 1 and 2). Returns `None` while they may wait for a harmless reason, such as a
-    /// throttle. The deadline of rule 3 does not depend on this time.
+    /// throttle. The rule of `stuck.rs` does not depend on this time.
     fn counts_from(
         &self,
         waiting: &WaitingPartition<'_>,
@@ -298,7 +278,9 @@ impl Readings {
             return None;
         }
         // A leader also waits for a replica that is about to join the ISR.
-        if isr_may_grow(waiting.partition, self.metadata()?) {
+        let metadata = self.metadata()?;
+        let mut outside_isr = self.replicas_that_may_join(&waiting.id, waiting.partition);
+        if outside_isr.any(|broker| metadata.is_active(broker)) {
             return None;
         }
 
@@ -324,144 +306,6 @@ impl Readings {
         }
         Some(from)
     }
-
-    /// Returns how long a partition's writes may be stuck before Tanist acts without knowing the
-    /// cause (rule 3): half of `replica.lag.time.max.ms`.
-    ///
-    /// After all of `replica.lag.time.max.ms`, Kafka drops the followers from the ISR, and no clean
-    /// election can help any more. Returns `None` if half of it is less than followers need to find
-    /// a new leader. Only a person may decide then.
-    pub(crate) fn stuck_deadline(&self) -> Option<Duration> {
-        let half = self.replica_lag_time_max() / 2;
-        (half >= SETTLES_WITHIN).then_some(half)
-    }
-
-    /// Returns the stuck partitions: their writes wait, and their high watermark has not moved for
-    /// the time of `stuck_deadline`. Each comes with the remedies that can let its writes continue.
-    pub(super) fn stuck_partitions(
-        &self,
-    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<StuckRemedy>)> {
-        // Accept a reading from just before the deadline. Waiting for the next one would delay the
-        // remedy by a whole interval.
-        let still_min = self
-            .stuck_deadline()
-            .unwrap_or(SETTLES_WITHIN)
-            .saturating_sub(REPLICATED_WITHIN / 2);
-
-        self.partitions_that_wait()
-            .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
-            // Skip a partition whose leader epoch, ISR or throttle has just changed, because that
-            // change may be about to let its writes continue.
-            .filter(|waiting| waiting.has_lasted_from(waiting.unchanged_since))
-            .map(|waiting| {
-                let remedies = self.remedies(
-                    &waiting.id,
-                    waiting.partition,
-                    &waiting.followers,
-                    waiting.others_fetch,
-                );
-                (waiting, remedies)
-            })
-    }
-
-    /// Rule 3: returns the remedies for a stuck partition, whose `acks=all` writes wait for
-    /// `followers`. `others_fetch` says whether another in-sync follower is known to fetch.
-    pub(super) fn remedies(
-        &self,
-        id: &PartitionId,
-        partition: &Partition,
-        followers: &[BrokerId],
-        others_fetch: bool,
-    ) -> Vec<StuckRemedy> {
-        // A follower that only tries to join the ISR can neither lead nor be taken out.
-        if followers
-            .iter()
-            .any(|follower| !partition.isr.contains(follower))
-        {
-            return Vec::new();
-        }
-
-        let topic = self
-            .metadata()
-            .and_then(|metadata| metadata.topics.get(&id.topic));
-        let working = partition.isr.len().saturating_sub(followers.len());
-        let are_enough = partition
-            .min_isr(topic)
-            .is_none_or(|min_isr| working >= min_isr);
-
-        match followers {
-            // Remove the one stalled follower from the ISR, but only if another follower stays. The
-            // leader must never be left alone in the ISR, because it may be the cause.
-            [only] if are_enough && working > 1 && others_fetch => {
-                vec![StuckRemedy::RemoveFromIsr(*only)]
-            }
-            // Several followers are stalled, and the partition accepts writes without them. Wait
-            // until Kafka drops them from the ISR: electing one would restart Kafka's lag timer for
-            // the others.
-            [_, _, ..] if are_enough => Vec::new(),
-            // This partition has had an election already, and is still stuck. Each further election
-            // would restart the timer after which Kafka drops stalled followers from the ISR.
-            _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
-            // Elect a stalled follower. That helps if the old leader is broken, and also if the
-            // follower cannot fetch, because a leader need not fetch.
-            _ => followers.iter().copied().map(StuckRemedy::Elect).collect(),
-        }
-    }
-
-    /// Returns this node's votes for the stuck partitions. A vote is against the follower that the
-    /// remedy would remove from the ISR, or against the leader that it would replace.
-    fn votes_at_deadline(
-        &self,
-        works_since: impl Fn(BrokerId) -> Option<Timestamp>,
-    ) -> BTreeMap<(BrokerId, FindingKind), GrayEvidence> {
-        let mut votes = BTreeMap::new();
-        for (waiting, remedies) in self.stuck_partitions() {
-            // A broker that has just recovered from a pause gets some seconds to resume replication
-            // before it is judged.
-            let runs = |broker| works_since(broker).is_some_and(|at| waiting.has_lasted_from(at));
-            if !runs(waiting.leader) {
-                continue;
-            }
-
-            // No follower lacks records, but one is silent or has only just recovered. That
-            // explains why the writes wait, and another leader would not help.
-            if !waiting.are_behind && waiting.followers.iter().any(|follower| !runs(*follower)) {
-                continue;
-            }
-
-            let remedy = remedies.iter().find(
-                |(StuckRemedy::RemoveFromIsr(follower) | StuckRemedy::Elect(follower))| {
-                    runs(*follower)
-                },
-            );
-            let (broker, kind) = match remedy {
-                Some(StuckRemedy::RemoveFromIsr(follower)) => {
-                    (*follower, FindingKind::SlowFollower)
-                }
-                Some(StuckRemedy::Elect(_)) => (waiting.leader, FindingKind::WritesStuck),
-                None => continue,
-            };
-            let vote = votes.entry((broker, kind)).or_insert(GrayEvidence {
-                kind,
-                since: waiting.since,
-                partitions: 0,
-                is_certain: false,
-                is_overdue: self.stuck_deadline().is_some(),
-            });
-            vote.since = vote.since.min(waiting.since);
-            vote.partitions += 1;
-            // The throttle may be the cause, so a person decides.
-            vote.is_overdue &= !waiting.is_throttled;
-        }
-        votes
-    }
-}
-
-fn isr_may_grow(partition: &Partition, metadata: &ClusterMetadata) -> bool {
-    partition
-        .replicas
-        .iter()
-        .any(|broker| !partition.isr.contains(broker) && metadata.is_active(*broker))
 }
 
 /// The methods that keep `FetchTable` up to date, and that look up stalled followers.
@@ -480,14 +324,27 @@ impl Readings {
         waiting.into_iter()
     }
 
+    /// Returns the replicas outside the ISR for which the leader may wait. Leaves out one that
+    /// Tanist has just taken out because writes waited: if they still do, they wait for another.
+    pub(super) fn replicas_that_may_join<'a>(
+        &self,
+        id: &PartitionId,
+        partition: &'a Partition,
+    ) -> impl Iterator<Item = BrokerId> + use<'a> {
+        let taken_out = self.trials.open(id).and_then(|trial| trial.taken_out);
+        let replicas = partition.replicas.iter().copied();
+        replicas.filter(move |broker| !partition.isr.contains(broker) && Some(*broker) != taken_out)
+    }
+
     /// Returns whether the follower runs but does not fetch the partition.
     pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
         let mut pairs = self.fetch_table.waits.iter();
         pairs.any(|(pair, waits)| pair.follower == follower && waits.contains_key(partition))
     }
 
-    /// Returns the follower that has stopped fetching from `leader`, if it is the only one and has
-    /// stalled with other leaders too (rule 1). The blame need not be certain.
+    /// Returns the follower that has stopped fetching from `leader`, if it is the only one. It must
+    /// stand still with another leader too, and one of these leaders must be seen to work. That is
+    /// enough to name it, but not for a vote under rule 1.
     pub fn follower_to_blame(&self, leader: BrokerId) -> Option<BrokerId> {
         let mut own = self
             .fetch_table
@@ -498,10 +355,12 @@ impl Readings {
             return None;
         };
 
-        let blamed = self
-            .fetch_table
-            .blame(|pair, _| pair.follower == only.follower);
-        blamed.first().map(|(follower, _)| *follower)
+        let table = &self.fetch_table;
+        let mut standstills = table.standstills(|pair, _| pair.follower == only.follower);
+        standstills.retain(|still| still.is_known);
+        let is_shared = standstills.len() >= 2;
+        (is_shared && standstills.iter().any(|still| table.leader_serves(still)))
+            .then_some(only.follower)
     }
 
     /// Notes from which leaders a broker has fetched. Must be called after each of its readings.
@@ -601,12 +460,7 @@ impl Readings {
     /// record. Without these exceptions, Tanist would take the healthy follower of a cut-off leader
     /// out of the ISR instead of electing it.
     fn find_fetching_followers(&self, all: &mut [WaitingPartition<'_>]) {
-        let leaders_without_followers: BTreeSet<BrokerId> = all
-            .iter()
-            .filter(|waiting| waiting.are_behind && waiting.followers.len() > 1)
-            .filter(|waiting| waiting.followers.len() + 1 == waiting.partition.isr.len())
-            .map(|waiting| waiting.leader)
-            .collect();
+        let leaders_without_followers = leaders_without_followers(all);
 
         for waiting in all
             .iter_mut()
@@ -633,6 +487,15 @@ impl Readings {
             });
         }
     }
+}
+
+/// Returns the leaders of the partitions in which several followers lack records, and none fetches.
+pub(super) fn leaders_without_followers(all: &[WaitingPartition<'_>]) -> BTreeSet<BrokerId> {
+    all.iter()
+        .filter(|waiting| waiting.are_behind && waiting.followers.len() > 1)
+        .filter(|waiting| waiting.followers.len() + 1 == waiting.partition.isr.len())
+        .map(|waiting| waiting.leader)
+        .collect()
 }
 
 /// If all waiting partitions have exactly one suspected follower in common, and no other follower
@@ -670,7 +533,7 @@ mod tests {
     use super::*;
     use tanist_failover::fixture::partition;
 
-    /// Returns the blame for these pairs of a leader and a follower. `?` marks an uncertain one.
+    /// Returns the blame for these pairs of a leader and a follower.
     fn blame(stand_still: &[(i32, i32)], fetching: &[(i32, i32)]) -> Vec<String> {
         blame_if_known(true, stand_still, fetching)
     }
@@ -699,8 +562,7 @@ mod tests {
 
         let mut blamed = Vec::new();
         for (broker, evidence) in table.blame(|_, _| true) {
-            let doubt = if evidence.is_certain { "" } else { "?" };
-            blamed.push(format!("{broker} {}{doubt}", evidence.kind));
+            blamed.push(format!("{broker} {}", evidence.kind));
         }
         blamed
     }
@@ -716,7 +578,7 @@ mod tests {
     fn follower_is_blamed_if_others_fetch_from_its_leaders() {
         let still = [(1, 3), (2, 3)];
         assert_eq!(blame(&still, &[(1, 2), (2, 1)]), ["b3 SlowFollower"]);
-        assert_eq!(blame(&still, &[(1, 2)]), ["b3 SlowFollower?"]);
+        assert!(blame(&still, &[(1, 2)]).is_empty());
         assert!(blame(&still, &[(1, 2), (4, 3)]).is_empty());
         assert!(blame(&still, &[]).is_empty());
     }
@@ -731,7 +593,7 @@ mod tests {
     fn leader_is_blamed_if_its_followers_fetch_from_others() {
         let still = [(1, 2), (1, 3)];
         assert_eq!(blame(&still, &[(2, 3), (3, 2)]), ["b1 FollowersCutOff"]);
-        assert_eq!(blame(&still, &[(2, 3)]), ["b1 FollowersCutOff?"]);
+        assert!(blame(&still, &[(2, 3)]).is_empty());
         assert!(blame(&still, &[(2, 3), (3, 2), (1, 4)]).is_empty());
     }
 

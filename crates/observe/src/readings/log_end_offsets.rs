@@ -341,7 +341,7 @@ impl BrokerLogEndOffsets {
     }
 
     /// Returns how fast a replica grew in the newest interval in which it grew, or 0 if it is idle.
-    pub(super) fn records_per_s(&self, partition: &PartitionId) -> u64 {
+    pub(crate) fn records_per_s(&self, partition: &PartitionId) -> u64 {
         let rates = &self.records_per_s;
         let index = rates.binary_search_by_key(partition, |(id, _)| *id).ok();
         index

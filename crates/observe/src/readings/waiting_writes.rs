@@ -374,8 +374,7 @@ impl WaitingWrites {
                         .get(&broker)
                         .is_some_and(|own| write.has_stopped_fetching(id, own))
                 };
-                let mut followers =
-                    write.delayed_by(leader, partition, log_end_offset, has_stopped);
+                let mut followers = write.delayed_by(id, partition, readings, has_stopped);
 
                 // Leave out the in-sync followers that have begun to fetch again. Their logs can
                 // show that one reading (5 s) before the leader's high watermark does, and no plan
@@ -496,16 +495,17 @@ impl WaitingWrite {
     /// enough to tell.
     fn delayed_by(
         &self,
-        leader: BrokerId,
+        id: &PartitionId,
         partition: &Partition,
-        log_end_offset: impl Fn(BrokerId) -> Option<(LogEndOffset, Timestamp)>,
+        readings: &Readings,
         has_stopped: impl Fn(BrokerId) -> bool,
     ) -> Vec<BrokerId> {
+        let log_end_offset = |broker: BrokerId| readings.log_end_offset(id, broker);
         let in_sync: Vec<BrokerId> = partition
             .isr
             .iter()
             .copied()
-            .filter(|broker| *broker != leader)
+            .filter(|broker| Some(*broker) != partition.leader)
             .collect();
 
         let replicated_at = self.since.plus(REPLICATED_WITHIN);
@@ -536,16 +536,16 @@ impl WaitingWrite {
         // (`Partition.shouldWaitForReplicaToJoinIsr`). Samples cover only the ISR, so the last
         // regular reading must show that such a follower runs.
         let read_since = replicated_at.min(self.confirmed_at.minus(LOG_END_OFFSET_INTERVAL));
-        let joining: Vec<BrokerId> = partition
-            .replicas
-            .iter()
-            .copied()
-            .filter(|broker| !partition.isr.contains(broker))
+        let joining: Vec<BrokerId> = readings
+            .replicas_that_may_join(id, partition)
             .filter(|broker| log_end_offset(*broker).is_some_and(|(_, at)| at >= read_since))
             .collect();
+        if !joining.is_empty() {
+            return joining;
+        }
 
-        // If no follower is joining, name all in-sync followers. They have the last record, so it
-        // must be their next fetch requests that do not reach the leader.
-        if joining.is_empty() { in_sync } else { joining }
+        // All in-sync followers have the last record, so it must be their next fetch requests that
+        // do not reach the leader.
+        in_sync
     }
 }

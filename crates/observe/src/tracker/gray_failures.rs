@@ -201,7 +201,7 @@ impl GrayFailures {
         let mut evidence = BTreeMap::new();
 
         evidence.extend(
-            readings.fetching_votes(now, &self.partitions_settled_at, |broker| {
+            readings.fetching_votes(&self.partitions_settled_at, |broker| {
                 self.works_since(broker, signs)
             }),
         );
@@ -293,6 +293,7 @@ impl GrayFailures {
 
         let mut sample = samples::of_high_watermarks(now, &self.partitions_settled_at, readings);
         samples::add_unmeasured_lags(&mut sample, &self.partitions_settled_at, now, readings);
+        samples::add_trials(&mut sample, now, readings);
         let mut probes = Vec::new();
         for (broker, lag) in &self.lags {
             if !responds(*broker, signs) || !lag.is_suspicious(now) {

@@ -67,7 +67,7 @@ enum RackRelation {
 /// is furthest behind get one statement each, and all other groups share one. So a bad choice
 /// cannot hide behind many good ones.
 pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
-    let mut choices = plan.choices.clone();
+    let mut choices = [plan.choices.as_slice(), &plan.next_leaders].concat();
 
     // Leave out the partitions that keep their leader. The plan of a failback lists those too.
     let partitions = &snapshot.metadata.partitions;

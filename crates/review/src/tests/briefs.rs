@@ -148,6 +148,7 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
             },
         ],
         undo: Vec::new(),
+        next_leaders: Vec::new(),
         records_at_risk: vec![RecordsAtRisk {
             partitions: PartitionSet::from_iter([partition(0)]),
             records: Some(17),

@@ -129,7 +129,7 @@ impl MentionedIds {
             }
         }
 
-        for choice in &plan.choices {
+        for choice in plan.choices.iter().chain(&plan.next_leaders) {
             // Include the candidates that were not chosen, so that `tanist why` can explain them.
             self.brokers
                 .extend(choice.candidates.iter().map(|candidate| candidate.broker));
@@ -223,6 +223,7 @@ mod tests {
             records_at_risk: Vec::new(),
             left_in_isr: Vec::new(),
             choices: Vec::new(),
+            next_leaders: Vec::new(),
         };
 
         assert!(to_canonical_bytes(&plan).is_ok());

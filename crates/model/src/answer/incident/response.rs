@@ -132,10 +132,12 @@ pub(super) fn interventions(records: &[&AuditRecord]) -> Vec<Intervention> {
 }
 
 fn joint_failover<'a>(records: &[&'a AuditRecord]) -> Option<&'a JointFailover> {
-    records.iter().find_map(|record| match &record.body {
+    // Prefer a plan that has elected leaders to an earlier one that has left that to Kafka.
+    let all = records.iter().filter_map(|record| match &record.body {
         Body::FailedOverTogether(joint) => Some(joint),
         _ => None,
-    })
+    });
+    all.min_by_key(|joint| joint.new_leaders.is_empty())
 }
 
 fn successors(decision: &Decision, outcome: &Outcome) -> BTreeSet<BrokerId> {
@@ -145,7 +147,36 @@ fn successors(decision: &Decision, outcome: &Outcome) -> BTreeSet<BrokerId> {
     }
 }
 
+/// Returns whether Tanist has left the replacement of a silent leader to Kafka, and has not wanted
+/// to elect since. A plan that a person or the mode has kept from running does not count, because
+/// that says more about the incident.
+fn has_only_waited_for_kafka(records: &[&AuditRecord]) -> bool {
+    let decisions = records
+        .iter()
+        .filter_map(|record| decision_of(&record.body));
+    let has_waited = decisions.clone().any(|decision| {
+        let is_carried_out = matches!(
+            decision.verdict,
+            DecidedAction::Act { .. }
+                | DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::LeftToKafka(_)))
+        );
+        is_carried_out && decision.leaves_election_to_kafka()
+    });
+    let has_wanted_election = decisions
+        .filter_map(|decision| decision.plan.as_ref())
+        .any(|plan| is_failover(plan) && plan.elections().next().is_some());
+    let is_elected_with_other = records.iter().any(|record| {
+        matches!(&record.body, Body::FailedOverTogether(joint) if !joint.new_leaders.is_empty())
+    });
+
+    has_waited && !has_wanted_election && !is_elected_with_other
+}
+
 pub(super) fn response(records: &[&AuditRecord]) -> IncidentResponse {
+    if has_only_waited_for_kafka(records) {
+        return IncidentResponse::LeftToKafka;
+    }
+
     let records = until_kafka_helped(records);
     if let Some(JointFailover { new_leaders, .. }) = joint_failover(records) {
         return IncidentResponse::MovedLeadership {

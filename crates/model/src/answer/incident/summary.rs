@@ -37,7 +37,8 @@ pub struct IncidentSummary<'a> {
     /// The failure that the broker turned out to have, if it was first diagnosed as a slow
     /// follower. A slow follower is often the first sign of another failure.
     pub later_kind: Option<FindingKind>,
-    /// The failover that has worked, or else the last one that was planned.
+    /// The first plan that has elected leaders. Without one, it is the first that has worked, or else
+    /// the last one that was planned.
     pub failover: Option<(&'a Decision, Option<&'a Outcome>)>,
     pub leaders: Leaders,
     pub ongoing: Option<OngoingOutage>,
@@ -138,7 +139,10 @@ impl<'a> IncidentSummary<'a> {
         // that measured time as the figure for Kafka alone. An estimate beside it would be a second
         // figure for the same thing.
         if let Some(cost) = &mut cost
-            && matches!(response, IncidentResponse::MovedLeadership { .. })
+            && matches!(
+                response,
+                IncidentResponse::MovedLeadership { .. } | IncidentResponse::LeftToKafka
+            )
             && matches!(cost.kafka_alone, Some(Outage::About(_)))
             && has_fence_ended_outage(opened.broker, &own)
         {
@@ -155,9 +159,14 @@ impl<'a> IncidentSummary<'a> {
         let (leaders, losses) = leaders::follow(&failure, records, present);
 
         let plans = failover_plans(&own);
-        let worked = plans
+        let mut worked = plans
             .iter()
-            .find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
+            .filter(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
+        let has_elected = |(decision, _): &&(&Decision, _)| {
+            let plan = decision.plan.as_ref();
+            plan.is_some_and(|plan| plan.elections().next().is_some())
+        };
+        let worked = worked.clone().find(has_elected).or(worked.next());
 
         Some(Self {
             number: records

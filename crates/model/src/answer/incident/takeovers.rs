@@ -1,6 +1,6 @@
 //! Who took over from a failed broker, why, and what that has cost producers with acks=1.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,9 @@ pub struct Takeovers {
     pub chosen: BTreeMap<PartitionId, (BrokerId, Option<WinReason>)>,
     /// The leader that Tanist has most recently elected for each partition that was taken over.
     pub last_elected: BTreeMap<PartitionId, BrokerId>,
+    /// The follower that Tanist has put next in line behind a silent leader, and why it was chosen.
+    /// Has only the partitions for which Kafka would have elected another one.
+    pub put_next: BTreeMap<PartitionId, (BrokerId, Option<WinReason>)>,
     pub loss: AcksOneLoss,
 }
 
@@ -104,11 +107,30 @@ impl Takeovers {
             }
         }
         self.chosen.extend(taken);
+        self.note_next_leaders(broker, plan, outcome);
+    }
+
+    fn note_next_leaders(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+        let reordered: BTreeSet<PartitionId> = outcome
+            .applied_moves(plan)
+            .filter(|moved| moved.leader == Some(broker) && moved.new_leader == broker)
+            .flat_map(|moved| moved.partitions.iter())
+            .collect();
+
+        let reasons = Reasons::new(&plan.next_leaders);
+        for choice in &plan.next_leaders {
+            let Some(next) = choice.chosen else { continue };
+            let reason = reasons.other_than_load(choice);
+            let partitions = choice.partitions.iter().filter(|id| reordered.contains(id));
+            self.put_next
+                .extend(partitions.map(|id| (id, (next, reason))));
+        }
     }
 
     /// Forgets the partitions that `broker` has got back. Call it when the broker fails again,
     /// because these partitions then need a new takeover.
     pub(super) fn note_new_failure(&mut self, broker: BrokerId) {
+        self.put_next.clear();
         self.last_elected.retain(|_, leader| *leader != broker);
         self.chosen
             .retain(|id, _| self.last_elected.contains_key(id));

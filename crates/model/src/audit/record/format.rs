@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::AuditRecord;
 
 /// The newest version of the record format. A node stops at a record that it cannot read.
-pub const RECORD_VERSION: u16 = 1;
+pub const RECORD_VERSION: u16 = 2;
 
 /// The format of Tanist 0.1.0. Never raise it: people keep their audit logs for years.
 pub const OLDEST_RECORD_VERSION: u16 = 1;
@@ -19,6 +19,7 @@ pub const OLDEST_RECORD_VERSION: u16 = 1;
 pub fn frozen_schema(version: u16) -> Option<Value> {
     let text = match version {
         1 => include_str!("../../../../../proto/records-1.json"),
+        2 => include_str!("../../../../../proto/records-2.json"),
         _ => return None,
     };
     serde_json::from_str(text).ok()

@@ -148,6 +148,18 @@ impl Score {
         )
     }
 
+    /// Returns the parts of the score apart from rack, load and health. Candidates that agree in them
+    /// are equally safe leaders, so a choice among them is not worth changing.
+    pub fn without_load(&self) -> impl Eq + use<> {
+        (
+            self.standing(),
+            self.lag,
+            self.is_slow,
+            self.promotion,
+            self.has_failed_recently,
+        )
+    }
+
     /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
     ///
     /// Among suspected brokers that do not lag, the one that Kafka would elect comes first. Nothing

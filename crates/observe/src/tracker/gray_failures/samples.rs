@@ -102,6 +102,33 @@ pub(super) fn of_high_watermarks(
     sample
 }
 
+/// Adds the partitions for which Tanist has just tried a remedy. Their result decides about the next
+/// one, so all their in-sync replicas are read until that result can be known.
+pub(super) fn add_trials(sample: &mut Sample, now: Timestamp, readings: &Readings) {
+    let Some(metadata) = readings.metadata() else {
+        return;
+    };
+
+    let mut recent: Vec<PartitionId> = readings
+        .trials
+        .all_open()
+        .filter(|(_, trial)| now.since(trial.began_at) < SAMPLED_FOR)
+        .map(|(id, _)| id)
+        .collect();
+
+    // An idle partition shows no result.
+    recent.sort_by_cached_key(|id| {
+        let rates = isr_of(*id, metadata)
+            .filter_map(|broker| Some(readings.log_end_offsets.get(&broker)?.records_per_s(id)));
+        Reverse(rates.max())
+    });
+    for id in recent.into_iter().take(PARTITIONS_MAX) {
+        for broker in isr_of(id, metadata) {
+            sample.entry(broker).or_default().insert(id);
+        }
+    }
+}
+
 /// Adds the partitions in which a follower may lack more records than an election may delete. A
 /// sample reads all their in-sync replicas together. That is needed to find the follower: the high
 /// watermark does not name it, and the regular readings of two brokers are seconds apart.

@@ -38,6 +38,8 @@ pub(super) const NOT_FETCHING_CAUSES: &str = "Check the network between these br
 pub struct StuckFollowers {
     pub followers: BTreeSet<BrokerId>,
     pub leaders: BTreeSet<BrokerId>,
+    /// Whether no broker fetches from any other.
+    pub is_everywhere: bool,
 }
 
 /// Says why nodes cannot check something, and how to fix it.
@@ -97,6 +99,12 @@ pub fn cluster(
              partitions: {}",
             actions::status()
         )),
+        None if cause.is_some() && stuck.is_everywhere => details.push(
+            "Check the inter-broker listener (inter.broker.listener.name): its port in firewalls \
+             and network policies, its certificates and its credentials. No election can help, so \
+             Tanist makes none."
+                .into(),
+        ),
         None if cause.is_some() => details.push(text!(
             "The cause is not known. After a large failover, brokers can need some time to apply it. \
              {NOT_FETCHING_CAUSES} A replication throttle can also be the reason."
@@ -147,6 +155,7 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     let followers = join_and(&stuck.followers);
     let leaders = join_and(&stuck.leaders);
     match (stuck.followers.len(), stuck.leaders.len()) {
+        _ if stuck.is_everywhere => Some("no broker fetches from any other".to_owned()),
         (0, 0) => None,
         (0, _) => Some(format!("writes to {leaders} wait for the followers")),
         (_, 0) => Some(format!("writes wait for {followers}")),

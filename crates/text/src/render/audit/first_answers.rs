@@ -15,7 +15,9 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::WAIT_SEEN_AGAIN_WITHIN;
 
 use super::cost::writes_text;
-use super::takeovers::{acks_one_text, by_leader, takeover_sentences, took_over};
+use super::takeovers::{
+    acks_one_text, by_leader, next_in_line_sentences, takeover_sentences, took_over,
+};
 use crate::render::change::recovery::elected_text;
 use crate::render::failover::review::review_lines;
 use crate::render::formatting::{
@@ -61,6 +63,7 @@ fn leaders_text(report: &IncidentReport, leaders: &Leaders, names: &TopicNames) 
 
     if chosen.is_empty() {
         sentences.push(without_takeover(report, leaders, names));
+        sentences.extend(next_in_line_sentences(&leaders.takeovers, names));
         if leaders.has_led_nothing && report.partitions_led > 0 {
             sentences.extend(held_text(broker, &report.response, names));
         }
@@ -178,6 +181,7 @@ fn without_takeover(report: &IncidentReport, leaders: &Leaders, names: &TopicNam
     let broker = report.broker;
     let successors = report.response.successors();
     let partitions = count_text(report.partitions_led, "partition");
+    let is_left_to_kafka = report.response == IncidentResponse::LeftToKafka;
     let by_others = Vec::from_iter(leaders.elected_by_others.clone());
     let are_present = leaders.present.as_ref().is_some_and(|now| {
         by_others
@@ -194,6 +198,15 @@ fn without_takeover(report: &IncidentReport, leaders: &Leaders, names: &TopicNam
         )
     } else if leaders.has_failed_only_as_follower {
         format!("Tanist has changed no leader, because {broker} failed as a follower.")
+    } else if is_left_to_kafka && !by_others.is_empty() && !are_present {
+        format!(
+            "{} from {broker} in Kafka's own election.",
+            took_over(&by_others, names)
+        )
+    } else if is_left_to_kafka && leaders.has_led_nothing && report.partitions_led > 0 {
+        format!("{broker} lost its {partitions} in Kafka's own election.")
+    } else if is_left_to_kafka && report.partitions_led > 0 {
+        format!("Tanist has left the {partitions} of {broker} to Kafka's own election.")
     } else if !by_others.is_empty() && !are_present {
         format!(
             "{} from {broker} at that time, without a confirmed failover by Tanist.",

@@ -124,7 +124,7 @@ pub(crate) fn summary(record: &AuditRecord, names: &TopicNames) -> Text {
             )
         }
         Body::Outcome(outcome) => outcome_summary(outcome),
-        Body::RequestEnded { request, why } => {
+        Body::RequestEnded { request, why, .. } => {
             fast_failover::request_end(request.partitions.len(), *why).into()
         }
         Body::Review(review) => review_lines(review).join(" ").into(),
@@ -403,7 +403,12 @@ pub(crate) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String
             .as_ref()
             .map(|message| format!(" ({})", escape(message)))
             .unwrap_or_default();
-        format!("  step {}: {status}{message}", step.step)
+        let only_elected = if step.only_elected {
+            "; it has only elected leaders, because no second broker confirmed the replicas"
+        } else {
+            ""
+        };
+        format!("  step {}: {status}{message}{only_elected}", step.step)
     };
     outcome.steps.iter().map(text).collect()
 }

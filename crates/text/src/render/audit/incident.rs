@@ -166,7 +166,13 @@ impl IncidentStory {
         let finding = finding.unwrap_or(summary.opening.1);
         let choices = decision
             .and_then(|decision| decision.plan.as_ref())
-            .map(|plan| &plan.choices);
+            .map(|plan| {
+                if plan.leaves_election_to_kafka() {
+                    &plan.next_leaders
+                } else {
+                    &plan.choices
+                }
+            });
 
         Self {
             headline: headline(&report),
@@ -205,6 +211,7 @@ fn headline(report: &IncidentReport) -> String {
             "some writes fail now despite its failover".to_owned()
         }
         IncidentResponse::MovedLeadership { .. } => response_text(report),
+        IncidentResponse::LeftToKafka => "Tanist left the election to Kafka".to_owned(),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
         IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
         IncidentResponse::NoAction(_)
@@ -228,6 +235,11 @@ fn reason(report: &IncidentReport) -> Text {
         IncidentResponse::MovedLeadership { .. }
         | IncidentResponse::AwaitedApproval
         | IncidentResponse::Unfinished => Text::default(),
+        IncidentResponse::LeftToKafka => {
+            "A silent leader may only be cut off, and an early election \
+             would delete the acks=1 records that it still acknowledges."
+                .into()
+        }
         IncidentResponse::WouldHaveActed => match report.cost.and_then(|cost| cost.in_mode_auto) {
             Some(_) => "In mode auto, it would have moved the leadership to other brokers.".into(),
             None => "In mode auto, it would have run its plan, or asked a person first.".into(),
@@ -258,6 +270,7 @@ pub fn response_text(report: &IncidentReport) -> String {
             ),
             None => "only observed".to_owned(),
         },
+        IncidentResponse::LeftToKafka => "left the election to Kafka".to_owned(),
         IncidentResponse::AwaitedApproval => "needed approval".to_owned(),
         IncidentResponse::NoAction(Inaction::Held(objections)) => {
             let names: BTreeSet<&str> = objections.iter().map(Objection::name).collect();

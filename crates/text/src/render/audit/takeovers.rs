@@ -11,6 +11,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use crate::render::failover::choices::reason_text;
 use crate::render::formatting::{BRIEF_NAMES_MAX, TopicNames, count_text, join_and};
 use crate::render::sentences;
+use tanist_model::failover::plan::WinReason;
 
 /// Returns at most two sentences about new leaders. A large broker has hundreds of reasons.
 pub(in crate::render) fn takeover_sentences(
@@ -18,8 +19,28 @@ pub(in crate::render) fn takeover_sentences(
     broker: BrokerId,
     names: &TopicNames,
 ) -> Vec<String> {
+    let with_reason = |taken: &[_]| format!("{} from {broker}", took_over(taken, names));
+    choice_sentences(&takeovers.chosen, with_reason, |taken| {
+        took_over(taken, names)
+    })
+}
+
+/// Returns at most two sentences about the followers that Tanist has put behind a silent leader.
+pub(super) fn next_in_line_sentences(takeovers: &Takeovers, names: &TopicNames) -> Vec<String> {
+    let verbs = ("was put next in line for", "were put next in line for");
+    let clause = |put: &[_]| by_leader(put, verbs, names);
+    choice_sentences(&takeovers.put_next, clause, clause)
+}
+
+/// Returns a sentence for each reason, or for the most frequent one and for all others. `clause` and
+/// `other_clause` say what has happened to the partitions.
+fn choice_sentences(
+    choices: &BTreeMap<PartitionId, (BrokerId, Option<WinReason>)>,
+    clause: impl Fn(&[(PartitionId, BrokerId)]) -> String,
+    other_clause: impl Fn(&[(PartitionId, BrokerId)]) -> String,
+) -> Vec<String> {
     let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (id, (leader, reason)) in &takeovers.chosen {
+    for (id, (leader, reason)) in choices {
         by_reason.entry(*reason).or_default().push((*id, *leader));
     }
 
@@ -42,14 +63,11 @@ pub(in crate::render) fn takeover_sentences(
             Some(reason) => format!("because {reason}"),
             None => "chosen by load among the in-sync followers".to_owned(),
         };
-        sentences.push(format!(
-            "{} from {broker}, {why}.",
-            took_over(&taken, names)
-        ));
+        sentences.push(format!("{}, {why}.", clause(&taken)));
     }
     let others: Vec<_> = others.into_iter().flat_map(|(_, taken)| taken).collect();
     if !others.is_empty() {
-        sentences.push(format!("For other reasons, {}.", took_over(&others, names)));
+        sentences.push(format!("For other reasons, {}.", other_clause(&others)));
     }
 
     sentences

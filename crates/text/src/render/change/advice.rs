@@ -510,11 +510,17 @@ mod tests {
             # Transactional producers: librdkafka
             socket.connection.setup.timeout.ms=2000
 
+            # Tanist: tanist.toml, in the section [act]
+            replace_silent_after = "3s"
+
               gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With
                         these settings and Kafka alone, they paused for about 10 s.
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+                      Tanist then replaces a silent leader before Kafka would. If that leader is only cut off,
+                        with producers on its side, the election deletes the records that it has acknowledged
+                        meanwhile with acks=1.
               limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the
                         lost host. Do not shorten socket.timeout.ms for transactional producers: that can cause
                         a fatal error.
@@ -556,11 +562,17 @@ mod tests {
             # Transactional producers: librdkafka
             socket.connection.setup.timeout.ms=2000
 
+            # Tanist: tanist.toml, in the section [act]
+            replace_silent_after = "3s"
+
               gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With
                         these settings and Kafka alone, they paused for about 10 s.
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+                      Tanist then replaces a silent leader before Kafka would. If that leader is only cut off,
+                        with producers on its side, the election deletes the records that it has acknowledged
+                        meanwhile with acks=1.
               limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the
                         lost host. Do not shorten socket.timeout.ms for transactional producers: that can cause
                         a fatal error.
@@ -588,11 +600,17 @@ mod tests {
             # Transactional producers: librdkafka
             socket.connection.setup.timeout.ms=2000
 
+            # Tanist: tanist.toml, in the section [act]
+            replace_silent_after = "3s"
+
               gain    In trials with librdkafka and mode auto, writes paused for about 5 s instead of 61 s. With
                         these settings and Kafka alone, they paused for about 10 s.
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+                      Tanist then replaces a silent leader before Kafka would. If that leader is only cut off,
+                        with producers on its side, the election deletes the records that it has acknowledged
+                        meanwhile with acks=1.
               limit   Transactions can still wait 30 s for their coordinator, and in librdkafka 60 s for the
                         lost host. Do not shorten socket.timeout.ms for transactional producers: that can cause
                         a fatal error.

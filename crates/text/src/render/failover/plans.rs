@@ -138,6 +138,10 @@ pub(crate) fn ruling_lines(ruling: &GuardRuling, names: &TopicNames) -> Vec<Stri
     lines
 }
 
+/// Introduces the followers that a plan has chosen for a silent leader.
+pub(in crate::render) const LEFT_TO_KAFKA: &str =
+    "The silent leader stays for now. If Kafka fences it, Kafka elects these followers";
+
 /// Returns reason, risk, steps, side effects, candidates and undo of a plan.
 pub(crate) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
     let mut lines = vec![
@@ -173,6 +177,10 @@ pub(crate) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
     }
 
     lines.extend(ChoicesText::new(&plan.choices, names, usize::MAX).lines());
+    if !plan.next_leaders.is_empty() {
+        lines.push(format!("{LEFT_TO_KAFKA}:"));
+        lines.extend(ChoicesText::new(&plan.next_leaders, names, usize::MAX).lines());
+    }
     if !plan.undo.is_empty() {
         lines.push("Replica order that failback and `tanist undo` restore".to_owned());
         lines.extend(plan.undo.iter().map(|original| {

@@ -6,7 +6,7 @@ use crate::render::change::plan::labelled;
 use crate::render::formatting::{join_and, wrap};
 use crate::{Text, text};
 use tanist_model::kafka::timeouts::{
-    BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA, LIBRDKAFKA_TRANSACTIONAL,
+    BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA, LIBRDKAFKA_TRANSACTIONAL, REPLACE_SILENT_AFTER,
 };
 
 const INTRODUCTION: &str = "A host that loses its power or network closes no connection. New \
@@ -19,6 +19,10 @@ const CLIENTS_GAIN: &str = "In trials with librdkafka and mode auto, writes paus
 const CLIENTS_PRICE: &str = "Clients repeat more requests on a slow cluster. Producers then write \
     duplicates unless enable.idempotence=true, which is not the default in librdkafka. Consumers \
     must not wait more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).";
+
+const TANIST_PRICE: &str = "Tanist then replaces a silent leader before Kafka would. If that leader \
+    is only cut off, with producers on its side, the election deletes the records that it has \
+    acknowledged meanwhile with acks=1.";
 
 const TRANSACTIONS_LIMIT: &str = "Transactions can still wait 30 s for their coordinator, and in \
     librdkafka 60 s for the lost host. Do not shorten socket.timeout.ms for transactional \
@@ -60,9 +64,13 @@ pub fn timeout_advice(brokers: &[BrokerTimeout], style: Style) -> Text {
         }
     }
 
+    text.push("\n# Tanist: tanist.toml, in the section [act]\n");
+    text.push(&format!("replace_silent_after = {REPLACE_SILENT_AFTER}\n"));
+
     let rows = vec![
         ("gain", CLIENTS_GAIN.into()),
         ("price", CLIENTS_PRICE.into()),
+        ("price", TANIST_PRICE.into()),
         ("limit", TRANSACTIONS_LIMIT.into()),
     ];
     text!(

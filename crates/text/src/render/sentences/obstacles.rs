@@ -256,6 +256,11 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             names.partitions(set),
             ineligible(*why)
         ),
+        Inaction::NoPlan(NoPlan::LeftToKafka(set)) => text!(
+            "the broker may only be cut off, so it leads {} until Kafka fences it, or until \
+             act.replace_silent_after has passed",
+            names.partitions(set)
+        ),
         Inaction::NoPlan(NoPlan::ReplicaUnregistered(broker, set)) => text!(
             "Kafka accepts no other leader for {}, because their replica {broker} is not \
              registered: start {broker}, or run `{}` once all its partitions have a leader",

@@ -65,10 +65,7 @@ pub(in crate::render) fn action(action: &Action) -> String {
             )
         }
         Action::ReorderAndElect { .. } if keeps_leaders => {
-            format!(
-                "restore the order of the replicas of {}",
-                count_text(moved, "partition")
-            )
+            format!("reorder the replicas of {}", count_text(moved, "partition"))
         }
         Action::ReorderAndElect { .. } => {
             format!("move the leadership of {}", count_text(moved, "partition"))
@@ -137,10 +134,7 @@ pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> Strin
         parts.push(elections_in_short(&elected, names));
     }
     if !reordered.is_empty() {
-        parts.push(format!(
-            "restore the order of the replicas of {}",
-            named(&reordered)
-        ));
+        parts.push(format!("reorder the replicas of {}", named(&reordered)));
     }
 
     let purpose = match plan.origin {

@@ -204,6 +204,7 @@ fn refused_writes_are_explained_by_followers_that_do_not_fetch() {
     let stuck = StuckFollowers {
         followers: [b(1), b(3)].into(),
         leaders: [b(2)].into(),
+        is_everywhere: false,
     };
     shows(
         &cluster(&partitions, &stuck, None, &metadata()),

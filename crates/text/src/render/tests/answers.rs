@@ -276,6 +276,7 @@ fn refused_step_says_how_to_get_the_missing_permission() {
         step: 1,
         status: StepStatus::Refused(StepRefusal::Denied),
         kafka_message: None,
+        only_elected: false,
     }];
 
     let denied = Outcome {

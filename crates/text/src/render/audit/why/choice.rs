@@ -23,6 +23,8 @@ struct RecordedChoice<'a> {
     decision: &'a Decision,
     choice: &'a LeaderChoice,
     partition: PartitionId,
+    /// Whether the plan has kept a silent leader, and the choice is about who follows it.
+    is_next_leader: bool,
 }
 
 /// Explains the newest matching decision about a partition.
@@ -114,7 +116,7 @@ pub(super) fn explain_passed_over(
         let passed: Vec<&LeaderChoice> = decision
             .plan
             .iter()
-            .flat_map(|plan| &plan.choices)
+            .flat_map(|plan| plan.choices.iter().chain(&plan.next_leaders))
             .filter(|choice| choice.chosen != Some(broker) && choice.candidate(broker).is_some())
             .collect();
         (!passed.is_empty()).then_some((index, record, decision, passed))
@@ -161,7 +163,10 @@ fn find_choice<'a>(
     };
 
     let ids = TopicNames::from_metadata(&decision.snapshot.metadata).topic_ids(&asked.topic);
-    decision.plan.as_ref()?.choices.iter().find_map(|choice| {
+    let plan = decision.plan.as_ref()?;
+    let elected = plan.choices.iter().map(|choice| (choice, false));
+    let next = plan.next_leaders.iter().map(|choice| (choice, true));
+    elected.chain(next).find_map(|(choice, is_next_leader)| {
         let wanted = ids.iter().map(|topic| PartitionId {
             topic: *topic,
             number: asked.number,
@@ -175,6 +180,7 @@ fn find_choice<'a>(
             decision,
             choice,
             partition,
+            is_next_leader,
         })
     })
 }
@@ -232,6 +238,9 @@ fn explain_decision(
     let outcome = outcome_of(one.index, one.record, one.decision, records);
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
+        DecidedAction::Act { .. } if one.is_next_leader => {
+            ("was chosen as next", ", and the election was left to Kafka")
+        }
         DecidedAction::Act { .. } => {
             match outcome.map(|(_, outcome)| (outcome.status, outcome.has_refused(one.partition))) {
                 None => (chosen, ""),
