@@ -52,7 +52,7 @@ PARTS = {
     ),
     "logic": Part("test/logic/"),
     "rest": Part(None),
-    "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling)::", scales=True),
+    "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling|silent|stuck)::", scales=True),
     "races": Part("test/trio_auto/late_requests::", scales=True),
     "outages": Part("test/trio_auto/(drain|dry_runs|last_replica|lost_host|racks|releases|repeated_requests)::"),
     "clusters": Part("test/trio_auto/"),

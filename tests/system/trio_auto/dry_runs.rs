@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use tanist_kafka_client::wire::{PartitionView, TopicView};
 use tanist_lab::client::Probe;
-use tanist_lab::{Acks, BrokerId, Fault, FaultKind, Listener, TopicPlan};
+use tanist_lab::{Acks, BrokerId, Fault, Listener, TopicPlan};
 use tanist_model::answer::dry_run::{BrokerFate, WhatIfView};
 use tanist_model::answer::impact::TopicCounts;
 use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
 
-use crate::gray::{SEEN_TO_GROW, write_as_second_producer};
+use crate::gray::SEEN_TO_GROW;
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, until};
 
 /// Sends a command with `-o json`. Returns the content of its answer, and its exit status.
@@ -190,11 +190,7 @@ async fn comes_true(testbed: &AutoTestbed, loaded: &LoadedTopic, question: &str,
     let before = testbed.cluster.await_in_sync(name, PATIENCE).await.unwrap();
     let forecast = Forecast::make(testbed, &before, question).await;
     let fault: Fault = fault.parse().unwrap();
-    let at = testbed.cluster.inject(&fault).unwrap();
-    if matches!(fault.kind, FaultKind::ReplicationFreeze(_)) {
-        write_as_second_producer(testbed, loaded, at).await;
-    }
-
+    testbed.cluster.inject(&fault).unwrap();
     forecast.has_leaders(testbed, name).await;
     forecast.has_stopped_partitions(testbed, name).await;
     forecast.has_leaders(testbed, name).await;

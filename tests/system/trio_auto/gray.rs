@@ -42,25 +42,17 @@ pub(crate) fn inject(testbed: &AutoTestbed, text: &str) -> (Fault, Instant) {
     (fault, at)
 }
 
+/// Also writes as a second producer, so that the leader has records that no follower has. The
+/// diagnosis can then be certain.
 pub(crate) async fn cut_off_followers(
     testbed: &AutoTestbed,
     loaded: &LoadedTopic,
 ) -> (Fault, Instant) {
     let (fault, at) = inject(testbed, "replication-freeze b1");
-    write_as_second_producer(testbed, loaded, at).await;
-    (fault, at)
-}
-
-/// Gives a leader that was just cut off records that no follower has. The only request of a single
-/// producer may have reached one follower, and that looks like a failure of the other follower.
-pub(crate) async fn write_as_second_producer(
-    testbed: &AutoTestbed,
-    loaded: &LoadedTopic,
-    cut_at: Instant,
-) {
     for _ in 0..2 {
-        testbed.serves(loaded, Acks::Leader, cut_at).await;
+        testbed.serves(loaded, Acks::Leader, at).await;
     }
+    (fault, at)
 }
 
 /// Checks that all findings of this case are about the victim, and of these kinds. The last kind
@@ -140,13 +132,6 @@ async fn await_failed_canary(testbed: &AutoTestbed) {
         .await;
 }
 
-async fn approve(testbed: &AutoTestbed) {
-    until("a plan to approve", async || {
-        testbed.trio.approve_pending().await.unwrap().then_some(())
-    })
-    .await;
-}
-
 pub(crate) async fn leader_without_followers_is_replaced(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "cut-off").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
@@ -199,13 +184,14 @@ pub(crate) async fn follower_that_does_not_fetch_leaves_the_isrs(testbed: &AutoT
 }
 
 /// The victim leads all partitions, so nothing shows whether its followers work.
-pub(crate) async fn without_other_traffic_a_person_decides(testbed: &AutoTestbed) {
+pub(crate) async fn without_other_traffic_the_deadline_decides(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("no-proof").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
-    approve(testbed).await;
     is_handled(testbed, &loaded, at).await;
     fails_back_only_when_healed(testbed, &loaded, &fault).await;
-    has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
+    // When the canary partition fails, the other partitions have traffic to compare with.
+    let kinds = [FindingKind::FollowersCutOff, FindingKind::WritesStuck];
+    has_found(testbed, &loaded, &kinds).await;
     end(testbed, loaded).await;
 }
 

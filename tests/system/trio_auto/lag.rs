@@ -220,17 +220,22 @@ pub(crate) async fn canary_with_late_followers_keeps_its_leader(testbed: &AutoTe
     testbed.cluster.heal(&freeze).unwrap();
     testbed.await_calm().await;
 
-    let records = testbed.records(1, &loaded).await;
-    let plans_away = intents(&records)
+    let plans_away = elections(testbed, &loaded).await;
+    assert_eq!(plans_away, 1, "only the crash moves partitions away");
+    assert!(lost_since(testbed, "canary", producer, first_record).await < LAG_RECORDS / 5);
+    testbed.end(loaded).await;
+}
+
+/// Returns how many of Tanist's plans have taken a partition from the victim.
+pub(crate) async fn elections(testbed: &AutoTestbed, loaded: &LoadedTopic) -> usize {
+    let plans = intents(&testbed.records(1, loaded).await);
+    plans
         .iter()
         .filter(|intent| {
             let mut elections = intent.plan.elections();
             elections.any(|moved| moved.leader == Some(VICTIM))
         })
-        .count();
-    assert_eq!(plans_away, 1, "only the crash moves partitions away");
-    assert!(lost_since(testbed, "canary", producer, first_record).await < LAG_RECORDS / 5);
-    testbed.end(loaded).await;
+        .count()
 }
 
 async fn await_held_failback(
@@ -254,14 +259,22 @@ async fn await_held_failback(
 }
 
 /// Starts librdkafka with acks=1 on one partition that b1 leads.
-async fn start_acks_one(testbed: &AutoTestbed, topic: &str, followers: &[BrokerId]) -> Producers {
+pub(crate) async fn start_acks_one(
+    testbed: &AutoTestbed,
+    topic: &str,
+    followers: &[BrokerId],
+) -> Producers {
     let plan = TopicPlan::led_by(topic, VICTIM, 1, followers);
     let (_, producer) = start_producers(testbed, &plan, 1, RECORDS_PER_S, &[("acks", "1")]).await;
     tokio::time::sleep(SEEN_TO_GROW).await;
     producer
 }
 
-async fn fall_behind(testbed: &AutoTestbed, follower: BrokerId, producer: &Producers) -> Fault {
+pub(crate) async fn fall_behind(
+    testbed: &AutoTestbed,
+    follower: BrokerId,
+    producer: &Producers,
+) -> Fault {
     let (freeze, _) = inject(testbed, &format!("fetch-freeze {follower}"));
     await_more_records(producer, LAG_RECORDS).await;
     freeze
@@ -275,7 +288,11 @@ async fn await_more_records(producer: &Producers, count: usize) {
     .await;
 }
 
-async fn await_other_leader(testbed: &AutoTestbed, topic: &str, old: BrokerId) -> BrokerId {
+pub(crate) async fn await_other_leader(
+    testbed: &AutoTestbed,
+    topic: &str,
+    old: BrokerId,
+) -> BrokerId {
     until("another leader", async || {
         let view = testbed.cluster.topic(topic).await.ok()?;
         view.partitions[0]
@@ -288,7 +305,7 @@ async fn await_other_leader(testbed: &AutoTestbed, topic: &str, old: BrokerId) -
 
 /// Returns how many acknowledged records from this one on a consumer does not find, and deletes the
 /// topic. Any election loses those of the moment in which the old leader does not know of it yet.
-async fn lost_since(
+pub(crate) async fn lost_since(
     testbed: &AutoTestbed,
     topic: &str,
     producer: Producers,

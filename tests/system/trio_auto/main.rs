@@ -35,6 +35,7 @@ mod replicas;
 mod restarts;
 mod rolling;
 mod shapes;
+mod silent;
 mod soak_scale;
 mod storage;
 mod stuck;
@@ -49,7 +50,7 @@ use tanist_lab::options::KAFKA_DEFAULT;
 use tanist_lab::{ClusterOptions, DiskKind, KraftMode};
 
 use runner::{Case, Group, Runner};
-use testbed::{mode_auto, slow_reassignments};
+use testbed::{mode_auto, short_timeouts, slow_reassignments};
 
 /// Names a case after its function.
 macro_rules! case {
@@ -71,7 +72,6 @@ const THREE_BROKERS: Group = Group {
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(faults::killed_leader_is_replaced_until_it_returns),
         case!(faults::killed_leader_is_replaced_by_slow_brokers),
-        case!(faults::frozen_leader_is_replaced_until_it_returns),
         case!(faults::broker_without_clients_is_replaced),
         case!(restarts::controlled_shutdown_is_left_to_kafka),
         case!(rolling::demoted_broker_leads_nothing_until_it_is_promoted),
@@ -119,6 +119,24 @@ const LAG: Group = Group {
         case!(lag::failback_waits_until_the_broker_has_caught_up),
         case!(lag::canary_with_late_followers_keeps_its_leader),
     ],
+    ..THREE_BROKERS
+};
+
+/// A group of its own for the same reason.
+const SILENT: Group = Group {
+    name: "silent",
+    cases: &[
+        case!(silent::hang_beside_a_lagging_follower_elects_the_other),
+        case!(silent::cut_off_zone_loses_no_record),
+        case!(silent::leader_that_kafka_keeps_is_replaced_at_last),
+    ],
+    ..THREE_BROKERS
+};
+
+const SHORT_TIMEOUTS: Group = Group {
+    name: "short-timeouts",
+    trio: |_| short_timeouts(),
+    cases: &[case!(faults::frozen_leader_is_replaced_until_it_returns)],
     ..THREE_BROKERS
 };
 
@@ -194,6 +212,7 @@ const SMALL_DISKS: Group = Group {
 /// A group of its own, because a case leaves a throttle behind if it fails.
 const THROTTLE: Group = Group {
     name: "throttle",
+    trio: |_| short_timeouts(),
     cases: &[
         case!(throttle::lowered_throttle_postpones_the_failover_of_a_pause),
         case!(throttle::demotion_waits_for_a_throttle_below_the_traffic),
@@ -206,6 +225,8 @@ const STUCK: Group = Group {
     name: "stuck",
     trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
     cases: &[
+        case!(stuck::one_producer_outlasts_a_last_fetch),
+        case!(stuck::one_producer_outlasts_a_cut_in_both_directions),
         case!(stuck::forgotten_throttle_hides_no_failure),
         case!(stuck::leader_is_cut_off_after_its_restart),
         case!(stuck::needed_follower_that_cannot_fetch_is_elected),
@@ -241,7 +262,7 @@ const CUT_OFF: Group = Group {
     trio: |_| mode_auto().with_setting("act.failback_after", "\"5s\""),
     cases: &[
         case!(gray::leader_without_followers_is_replaced),
-        case!(gray::without_other_traffic_a_person_decides),
+        case!(gray::without_other_traffic_the_deadline_decides),
     ],
     ..THREE_BROKERS
 };
@@ -314,7 +335,7 @@ const FEW_REPLICAS: Group = Group {
 const HOSTS: Group = Group {
     name: "hosts",
     cluster: || lost_host::cluster(3, KraftMode::Combined),
-    trio: |_| mode_auto(),
+    trio: |_| short_timeouts(),
     cases: &[
         case!(lost_host::host_without_active_controller_is_replaced),
         case!(lost_host::host_with_controller_and_leader_is_replaced),
@@ -325,7 +346,7 @@ const HOSTS: Group = Group {
 const ZONES: Group = Group {
     name: "zones",
     cluster: || lost_host::cluster(6, KraftMode::Combined),
-    trio: |_| mode_auto(),
+    trio: |_| short_timeouts(),
     cases: &[case!(lost_host::whole_zone_is_replaced)],
 };
 
@@ -443,6 +464,8 @@ fn main() -> ExitCode {
         THREE_BROKERS,
         PROXY,
         LAG,
+        SILENT,
+        SHORT_TIMEOUTS,
         BUSY,
         RACKS,
         HOSTS,

@@ -9,10 +9,102 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_platform::clock;
 
-use crate::gray::{cut_off_followers, inject, spread_load};
+use crate::gray::{SEEN_TO_GROW, cut_off_followers, inject, spread_load};
 use crate::shapes::start_producers;
-use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, intents};
+use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, RECORDS_PER_S, VICTIM, intents, until};
 use crate::throttle::{await_forecast, set_throttle};
+
+/// librdkafka's default timeout. A single producer sends nothing new before that.
+const BEFORE_A_RETRY: Duration = Duration::from_secs(55);
+
+/// The only request of the only producer reaches b2, and then b1 is cut off. The offsets are the
+/// same as after a failure of b3, so the first remedy does not help.
+pub(crate) async fn one_producer_outlasts_a_last_fetch(testbed: &AutoTestbed) {
+    let beside = TopicPlan::led_by("beside-last-fetch", BrokerId(2), 1, &[BrokerId(3)]);
+    let loaded = testbed.load_topic_as_planned(beside).await;
+    let plan = TopicPlan::led_by("last-fetch", VICTIM, 1, &testbed.cluster.brokers());
+    let (_, producer) = start_producers(testbed, &plan, 1, 1, &[("acks", "all")]).await;
+    let acknowledges_more = async || {
+        let before = producer.acknowledged_min();
+        until("the next acknowledgement", async || {
+            (producer.acknowledged_min() > before).then_some(())
+        })
+        .await;
+    };
+
+    // The waiting fetch request of b3 ends after 0.5 s, and the next record comes after 1 s.
+    acknowledges_more().await;
+    let (freeze, _) = inject(testbed, "fetch-freeze b3");
+    tokio::time::sleep(Duration::from_millis(1300)).await;
+    let (cut, at) = inject(testbed, "replication-freeze b1");
+    testbed.cluster.heal(&freeze).unwrap();
+
+    acknowledges_more().await;
+    let failed = has_resumed(testbed, &loaded, at).await;
+    assert_eq!(
+        failed,
+        [
+            (BrokerId(3), FindingKind::SlowFollower),
+            (VICTIM, FindingKind::WritesStuck)
+        ]
+    );
+
+    // The failback needs traffic for its canary partition.
+    testbed.cluster.heal(&cut).unwrap();
+    testbed.undo_all().await;
+    producer.stop().unwrap();
+    testbed.cluster.delete_topic("last-fetch").await.unwrap();
+    testbed.end(loaded).await;
+}
+
+/// b1 loses its leadership, and must then leave the ISRs of the same partitions.
+pub(crate) async fn one_producer_outlasts_a_cut_in_both_directions(testbed: &AutoTestbed) {
+    let loaded = spread_load(testbed, "both-ways").await;
+    tokio::time::sleep(SEEN_TO_GROW).await;
+
+    let (cut, at) = inject(testbed, "replication-freeze b1");
+    let (freeze, _) = inject(testbed, "fetch-freeze b1");
+
+    // A probe would be a second producer. So wait until the load has caught up in all partitions.
+    let before = loaded.load.acknowledged_count();
+    until(
+        "all records since the fault to be acknowledged",
+        async || {
+            // The newest records may be on their way.
+            let due_for = at.elapsed().saturating_sub(Duration::from_secs(1));
+            let due = due_for.as_millis() * u128::from(RECORDS_PER_S) / 1000;
+            let acknowledged = u128::try_from(loaded.load.acknowledged_count() - before).unwrap();
+            (due_for > Duration::from_secs(2) && acknowledged >= due).then_some(())
+        },
+    )
+    .await;
+
+    let failed = has_resumed(testbed, &loaded, at).await;
+    assert!(
+        failed.iter().all(|(broker, _)| *broker == VICTIM),
+        "{failed:?}"
+    );
+    testbed.serves(&loaded, Acks::All, clock::now()).await;
+    end(testbed, loaded, &[cut, freeze]).await;
+}
+
+/// Checks that the only producer has not had to wait for its own timeout. Returns the findings that
+/// have got a plan.
+async fn has_resumed(
+    testbed: &AutoTestbed,
+    loaded: &LoadedTopic,
+    at: Instant,
+) -> Vec<(BrokerId, FindingKind)> {
+    let took = at.elapsed();
+    let plans = intents(&testbed.records(1, loaded).await);
+    let failed = Vec::from_iter(plans.iter().flat_map(|intent| intent.plan.failed_brokers()));
+    println!(
+        "{}: the producer resumed after {took:?}, with plans for {failed:?}",
+        loaded.topic.name
+    );
+    assert!(took < BEFORE_A_RETRY, "{took:?}");
+    failed
+}
 
 pub(crate) async fn forgotten_throttle_hides_no_failure(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "forgotten").await;

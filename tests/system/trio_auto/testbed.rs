@@ -18,6 +18,7 @@ use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::Outcome;
 use tanist_model::failover::plan::Plan;
 use tanist_model::kafka::metadata::BrokerState;
+use tanist_model::kafka::timeouts::REPLACE_SILENT_AFTER;
 use tanist_platform::clock;
 
 pub(crate) const VICTIM: BrokerId = BrokerId(1);
@@ -26,14 +27,20 @@ pub(crate) const PARTITIONS: i32 = 6;
 /// limits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
-const RECORDS_PER_S: u32 = 200;
+pub(crate) const RECORDS_PER_S: u32 = 200;
 
 /// Returns the options of a trio that moves leaders by itself.
 pub(crate) fn mode_auto() -> TrioOptions {
     TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"))
 }
 
-/// Returns the same options with a throttle, so that reassignments take several seconds.
+/// Returns the options of a trio that does not leave a silent leader to Kafka, as Tanist recommends
+/// for clients with short timeouts.
+pub(crate) fn short_timeouts() -> TrioOptions {
+    mode_auto().with_setting("act.replace_silent_after", REPLACE_SILENT_AFTER)
+}
+
+/// Returns the options of [`mode_auto`] with a throttle, so that reassignments take several seconds.
 pub(crate) fn slow_reassignments() -> TrioOptions {
     mode_auto().with_setting("change.throttle", "\"10MB\"")
 }

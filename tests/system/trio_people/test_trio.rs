@@ -18,10 +18,11 @@ pub(crate) struct TestTrio {
 }
 
 pub(crate) fn options(mode: &str) -> TrioOptions {
-    // Most tests freeze a broker. A short timeout leaves them time to act before Kafka does.
+    // Most tests freeze a broker. Short timeouts leave them time to act before Kafka does.
     TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"))
         .with_setting("act.mode", &format!("{mode:?}"))
         .with_setting("detect.timeout", "\"1s\"")
+        .with_setting("act.replace_silent_after", "\"1s\"")
 }
 
 impl TestTrio {

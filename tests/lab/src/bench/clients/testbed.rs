@@ -379,6 +379,10 @@ impl BenchTestbed {
         }
 
         let mut options = environment.trio_options();
+        if run.row.has_recommended_timeouts() {
+            options =
+                options.with_setting("act.replace_silent_after", timeouts::REPLACE_SILENT_AFTER);
+        }
         if run.row == Row::Isolate {
             options = options.with_setting("isolate.command", &self.isolate_command()?);
         }
