@@ -17,6 +17,7 @@ use super::state::{
 };
 use super::truth::WriteOutage;
 
+use super::spec::LastFetch;
 use super::{Kafka, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
 use tanist_model::basics::time::Timestamp;
@@ -134,7 +135,9 @@ impl Kafka {
             .unwrap_or_default();
         let has_one_producer = self.waiting_writes.has_one_producer;
         let is_queued = serving.is_some_and(|(leader, _)| self.holds_up_producer(leader));
-        let last_fetch = serving.and_then(|(leader, _)| self.last_fetch_from(leader));
+        let last_fetch = serving
+            .map(|(leader, _)| self.last_fetches_from(leader))
+            .unwrap_or_default();
         if let Some(deposed) = deposed {
             self.acknowledge_after_election(index, deposed, span);
         }
@@ -181,15 +184,17 @@ impl Kafka {
                     .saturating_add(acknowledged_by_leader)
                     .saturating_add(u64::from(adds_waiting_record)),
             );
-            if is_first_to_wait && last_fetch.is_some() {
+            if is_first_to_wait && !last_fetch.is_empty() {
                 last_response = Some(replica.log.clone());
             }
         }
 
-        if let Some((follower, log)) = last_fetch.zip(last_response)
-            && let Some(replica) = partition.replica_mut(follower)
-        {
-            replica.log.copy_from(&log);
+        for follower in last_fetch {
+            if let Some(log) = &last_response
+                && let Some(replica) = partition.replica_mut(follower)
+            {
+                replica.log.copy_from(log);
+            }
         }
 
         if !all || !late.is_empty() {
@@ -240,12 +245,22 @@ impl Kafka {
         })
     }
 
-    /// Returns the follower that gets one more response from this leader, if either is cut off.
-    fn last_fetch_from(&self, leader: BrokerId) -> Option<BrokerId> {
-        let follower = self.waiting_writes.last_fetch?;
-        let is_cut = self.brokers.get(&leader)?.replication_frozen.is_some()
-            || self.brokers.get(&follower)?.is_fetching_frozen;
-        (is_cut && follower != leader).then_some(follower)
+    /// Returns the followers that get one more response from this leader, although either is cut off.
+    fn last_fetches_from(&self, leader: BrokerId) -> Vec<BrokerId> {
+        let mut followers = match self.waiting_writes.last_fetch {
+            LastFetch::None => return Vec::new(),
+            LastFetch::Of(follower) => vec![follower],
+            LastFetch::All => self.brokers.keys().copied().collect(),
+        };
+
+        let own = self.brokers.get(&leader);
+        let is_cut_off = own.is_some_and(|own| own.replication_frozen.is_some());
+        followers.retain(|follower| {
+            let other = self.brokers.get(follower);
+            *follower != leader
+                && (is_cut_off || other.is_some_and(|other| other.is_fetching_frozen))
+        });
+        followers
     }
 
     /// Returns the offset up to which records are acknowledged with `acks=all` by now. Includes

@@ -66,9 +66,17 @@ pub struct WaitingWrites {
     /// Whether one producer writes all `acks=all` records. A broker reads no further request from a
     /// connection while one waits, so the leader's other partitions get no record meanwhile.
     pub has_one_producer: bool,
-    /// A follower whose fetch request already waits at a leader when either is cut off. It
-    /// still receives the next record, but cannot tell the leader so.
-    pub last_fetch: Option<BrokerId>,
+    pub last_fetch: LastFetch,
+}
+
+/// The followers whose fetch request already waits at a leader when either is cut off. They still
+/// receive the next record, but cannot tell the leader so.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum LastFetch {
+    #[default]
+    None,
+    Of(BrokerId),
+    All,
 }
 
 /// Clients write only at the beginning of each period.

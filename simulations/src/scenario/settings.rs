@@ -21,7 +21,7 @@ use super::command::Span;
 use super::placement::Placement;
 use super::thresholds::{THRESHOLD_KEYS, Thresholds};
 use super::topic::{TOPIC_KEYS, TopicSettings, write_traffic};
-use crate::kafka::spec::WaitingWrites;
+use crate::kafka::spec::{LastFetch, WaitingWrites};
 
 /// Stands for a broker without a rack.
 const NO_RACK: &str = "none";
@@ -372,7 +372,8 @@ impl WorldSettings {
             "failback-after" => self.failback_after = span(value)?,
             "replace-silent-after" => self.replace_silent_after = span(value)?,
             "one-producer" => self.waiting_writes.has_one_producer = switch(value)?,
-            "last-fetch" => self.waiting_writes.last_fetch = Some(broker(value)?),
+            "last-fetch" if value == "all" => self.waiting_writes.last_fetch = LastFetch::All,
+            "last-fetch" => self.waiting_writes.last_fetch = LastFetch::Of(broker(value)?),
             "cool-down" => self.cool_down = span(value)?,
             "failover-waits" => self.failover_waits = span(value)?,
             "leader" => self.leader = Some(broker(value)?),
@@ -485,8 +486,10 @@ impl fmt::Display for WorldSettings {
         if self.reviewer != usual.reviewer {
             write!(f, " reviewer={}", self.reviewer)?;
         }
-        if let Some(follower) = self.waiting_writes.last_fetch {
-            write!(f, " last-fetch={follower}")?;
+        match self.waiting_writes.last_fetch {
+            LastFetch::None => {}
+            LastFetch::Of(follower) => write!(f, " last-fetch={follower}")?,
+            LastFetch::All => f.write_str(" last-fetch=all")?,
         }
         if self.replace_silent_after != usual.replace_silent_after {
             write!(

@@ -98,9 +98,10 @@ impl Readings {
         let has_no_remedy = self.fetch_table.has_stopped_everywhere();
         let all = Vec::from_iter(self.partitions_that_wait());
         let cut_off = leaders_without_followers(&all);
+        let leaders = all.iter().map(|waiting| waiting.leader).collect();
         let mut stuck: Vec<_> = all
             .into_iter()
-            .map(|waiting| self.with_next_suspect(waiting, &cut_off))
+            .map(|waiting| self.with_next_suspect(waiting, &cut_off, &leaders))
             .filter(|waiting| self.is_remedy_due(waiting))
             .map(|waiting| {
                 let remedies = if has_no_remedy {
@@ -120,11 +121,14 @@ impl Readings {
     /// Narrows the followers down if the offsets do not show for which one the writes wait.
     ///
     /// A broker that has failed as a leader is tried first: the one that this partition has just
-    /// lost, or else one that is `cut_off` from its own followers.
+    /// lost, or else one that is `cut_off` from its own followers. Next come the other
+    /// `stuck_leaders`. An election could then give the partition to the broker that is the cause,
+    /// whereas a healthy follower that is taken out joins again at once.
     fn with_next_suspect<'a>(
         &self,
         mut waiting: WaitingPartition<'a>,
         cut_off: &BTreeSet<BrokerId>,
+        stuck_leaders: &BTreeSet<BrokerId>,
     ) -> WaitingPartition<'a> {
         if waiting.is_cause_known() {
             return waiting;
@@ -137,11 +141,13 @@ impl Readings {
         }
 
         let is_follower = |broker: &BrokerId| waiting.followers.contains(broker);
-        let others = Vec::from_iter(cut_off.iter().copied().filter(is_follower));
+        let mut suspects = cut_off.iter().chain(stuck_leaders).copied();
         if let Some(old) = tried.suspected_old_leader().filter(is_follower) {
             waiting.followers = vec![old];
-        } else if others.len() == 1 && !cut_off.contains(&waiting.leader) {
-            waiting.followers = others;
+        } else if let Some(suspect) = suspects.find(is_follower)
+            && !cut_off.contains(&waiting.leader)
+        {
+            waiting.followers = vec![suspect];
             waiting.others_fetch = true;
         }
         waiting
@@ -207,10 +213,11 @@ impl Readings {
         // The readings may not show the remedy yet.
         let tried_at = waiting.unchanged_since.max(tried.began_at);
 
-        // If another follower fetches from the new leader, the partition has settled.
+        // If another follower fetches from the new leader, or has joined again, the partition has
+        // settled.
         let waits_for_old_leader =
             waiting.others_fetch && tried.replaced.is_some_and(|old| waiting.followers == [old]);
-        waits_for_old_leader || has_lasted(tried_at, SETTLES_WITHIN)
+        waits_for_old_leader || tried.rejoined.is_some() || has_lasted(tried_at, SETTLES_WITHIN)
     }
 
     fn remedies(

@@ -103,7 +103,6 @@ impl Trials {
                 && partition.isr.contains(&follower)
             {
                 trial.rejoined = trial.taken_out.take();
-                trial.is_over |= trial.replaced.is_none();
             }
         }
     }
