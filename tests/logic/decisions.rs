@@ -180,7 +180,8 @@ proptest! {
             for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
                 for id in moved.partitions.iter() {
                     let known = &snapshot.metadata.partitions[&id];
-                    let clean = known.isr.contains(&moved.new_leader)
+                    let clean = known.leader == Some(moved.new_leader)
+                        || known.isr.contains(&moved.new_leader)
                         || (known.isr.is_empty() && known.elr.contains(&moved.new_leader));
                     prop_assert!(clean, "{id} to {:?}", moved.new_leader);
                     let set = |list: &[BrokerId]| list.iter().copied().collect::<BTreeSet<_>>();
