@@ -26,9 +26,9 @@ pub(crate) async fn hang_beside_a_lagging_follower_elects_the_other(testbed: &Au
 
     let freeze = fall_behind(testbed, slow, &producer).await;
     let (hang, at) = inject(testbed, "hang b1");
+    let leader = await_other_leader(testbed, "hang", VICTIM).await;
     testbed.cluster.heal(&freeze).unwrap();
 
-    let leader = await_other_leader(testbed, "hang", VICTIM).await;
     println!("hang: {leader} leads after {:?}", at.elapsed());
     assert_eq!(leader, healthy);
     assert_eq!(elections(testbed, &loaded).await, 0);
