@@ -238,7 +238,8 @@ fn differences_and_mistakes_are_explained() {
     texts.push(text(&entries, ""));
     expect![[r#"
         cannot try act.failback_after, because the audit records do not show its effect. These settings work: act.mode, act.fast_failover,
-          approval.second_person, detect.timeout, guard.blast_radius, score.rack_weight, score.load_weight, score.health_weight and score.promotion.BROKER
+          act.replace_silent_after, approval.second_person, detect.timeout, guard.blast_radius, score.rack_weight, score.load_weight, score.health_weight and
+          score.promotion.BROKER
         ----
         guard.blast_radius has an invalid value: must be from 0.0 to 0.5; example: 0.34
         ----
