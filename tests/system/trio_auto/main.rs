@@ -96,7 +96,7 @@ const THREE_BROKERS: Group = Group {
 const PROXY: Group = Group {
     name: "proxy",
     cluster: proxy::cluster,
-    trio: |_| mode_auto(),
+    trio: |_| short_timeouts(),
     cases: &[
         case!(proxy::reloads_move_nothing),
         case!(proxy::connection_limit_moves_nothing),
@@ -237,17 +237,19 @@ const STUCK: Group = Group {
 /// No canary partition may disturb the producers of these cases.
 const SHAPES: Group = Group {
     name: "shapes",
+    trio: |_| short_timeouts().with_setting("act.failback_after", "\"1h\""),
     cases: &[
         case!(shapes::many_producers_do_not_hold_a_manual_failover),
         case!(shapes::many_producers_with_retries_get_their_failover),
         case!(shapes::burst_of_acks_one_survives_two_pauses),
         case!(shapes::minimum_that_was_just_raised_is_kept),
     ],
-    ..STUCK
+    ..THREE_BROKERS
 };
 
 const TWO_REPLICAS: Group = Group {
     name: "two-replicas",
+    trio: |_| short_timeouts(),
     cases: &[
         case!(shapes::pause_and_crash_leave_two_replicas_a_leader),
         case!(shapes::lower_minimum_ends_the_outage_of_two_replicas),
