@@ -137,6 +137,11 @@ impl Trials {
 }
 
 impl Trial {
+    /// Returns whether a remedy is still in force. A removal is not once its follower has joined again.
+    pub(crate) fn awaits_result(&self) -> bool {
+        self.taken_out.is_some() || self.replaced.is_some()
+    }
+
     /// Returns the replaced leader, unless it has fetched since.
     pub(super) fn suspected_old_leader(&self) -> Option<BrokerId> {
         self.replaced.filter(|old| self.rejoined != Some(*old))

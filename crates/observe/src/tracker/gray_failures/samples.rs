@@ -112,7 +112,7 @@ pub(super) fn add_trials(sample: &mut Sample, now: Timestamp, readings: &Reading
     let mut recent: Vec<PartitionId> = readings
         .trials
         .all_open()
-        .filter(|(_, trial)| now.since(trial.began_at) < SAMPLED_FOR)
+        .filter(|(_, trial)| trial.awaits_result() && now.since(trial.began_at) < SAMPLED_FOR)
         .map(|(id, _)| id)
         .collect();
 
