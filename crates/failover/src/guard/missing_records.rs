@@ -263,7 +263,10 @@ impl PlanLoss {
                 // An unreachable leader never responds to the read just before a step, so its
                 // partitions always look outdated then. An outdated reading therefore counts only
                 // in the check of the whole plan.
-                OldLeader::LongUnreachable if is_outdated && next_step.is_none() => {
+                OldLeader::LongUnreachable
+                    if next_step.is_none()
+                        && (is_outdated || is_cut_off_from_brokers(leader, context)) =>
+                {
                     loss.unread_leaders.insert(leader);
                 }
                 _ => {}
@@ -271,11 +274,20 @@ impl PlanLoss {
             loss.known.add(missing.records, missing, follower);
         }
 
-        // If a reassignment removes the leader's replica, Kafka itself elects a new leader once the
-        // added replicas are in sync. Tanist cannot choose that moment. So it counts the next
-        // leader's present lag, and does not begin the reassignment if that lag is too large.
+        loss.add_reassignments(steps, plan, context);
+        loss
+    }
+
+    /// Counts the reassignments that remove a leader's replica.
+    ///
+    /// Kafka itself then elects a new leader once the added replicas are in sync. Tanist cannot
+    /// choose that moment. So it counts the next leader's present lag, and does not begin the
+    /// reassignment if that lag is too large.
+    fn add_reassignments(&mut self, steps: &[Step], plan: &Plan, context: &GuardContext<'_>) {
+        let snapshot = context.snapshot;
         for change in steps.iter().flat_map(additions) {
-            if let Some(leader) = metadata
+            if let Some(leader) = snapshot
+                .metadata
                 .partitions
                 .get(&change.partition)
                 .and_then(|known| known.leader)
@@ -284,10 +296,9 @@ impl PlanLoss {
                 && let Some(missing) = snapshot.missing_records.get(&change.partition, follower)
                 && old_leader(leader, plan, context) == OldLeader::Works
             {
-                loss.known.add(missing.lag_records, missing, follower);
+                self.known.add(missing.lag_records, missing, follower);
             }
         }
-        loss
     }
 
     /// Adds an earlier step of the same plan, which leaves less of the limit for these elections.
@@ -529,6 +540,17 @@ fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldL
     } else {
         OldLeader::LongUnreachable
     }
+}
+
+/// Returns whether a silent broker follows the metadata log, but is in the ISR of no other leader.
+///
+/// A broker that has only lost its clients would be in those ISRs. This one runs and does not reach
+/// the other brokers, so its followers cannot show whether producers still write to it.
+fn is_cut_off_from_brokers(broker: BrokerId, context: &GuardContext<'_>) -> bool {
+    let is_in_no_other_isr = context.snapshot.loads.get(&broker).is_some_and(|load| {
+        load.replicas > load.partitions_led && load.shared_isrs <= load.partitions_led
+    });
+    is_in_no_other_isr && !context.mostly_refused(broker) && !context.is_lagging(broker)
 }
 
 impl Total {
