@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tanist_failover::timing::REPLICA_LAG_TIME_MAX;
+use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::outlook::{BrokerFailure, CrashOutage, Outage, Outlook};
 use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
 
@@ -10,7 +12,11 @@ const DISK_STALL_NOTICED_AFTER: Duration = Duration::from_secs(3);
 
 const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
 
-const STUCK_NOTICED_AFTER: Duration = Duration::from_secs(18);
+/// The deadline for stuck partitions is half of `replica.lag.time.max.ms`. It counts from the first
+/// reading after the failure, which comes half an interval later on average.
+const STUCK_NOTICED_AFTER: Duration = Duration::from_secs(
+    (REPLICA_LAG_TIME_MAX.as_secs() + LOG_END_OFFSET_INTERVAL.as_secs()).div_ceil(2),
+);
 
 /// How long clients need to find the new leaders after their connections were closed.
 const RECONNECT_TIME: Duration = Duration::from_secs(1);

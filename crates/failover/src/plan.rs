@@ -313,7 +313,8 @@ impl<'a> PlanBuilder<'a> {
             ));
         }
 
-        // The same holds for the removal of a broker that keeps its leadership.
+        // For the same reason, do not remove a silent broker from the ISRs yet if it follows the
+        // metadata log and its followers lag.
         let kept: PartitionSet = chosen.left_to_kafka().collect();
         if self.finding.kind == FindingKind::LeaderUnreachable
             && lag::AwaitedBrokers::new(std::iter::once(broker), snapshot, self.policy)
@@ -367,7 +368,7 @@ impl<'a> PlanBuilder<'a> {
             self.policy,
         );
         let mut steps = self.removal_steps(&removals, &elections, &busiest);
-        self.push_reorders(&mut steps, &reorders);
+        self.push_moves(&mut steps, &reorders);
         let changed = changes.chain(&reorders).map(|change| change.id).collect();
 
         Ok(Plan {
@@ -467,18 +468,8 @@ impl<'a> PlanBuilder<'a> {
         }
 
         let mut steps = self.steps();
-        for finding in self.findings() {
-            let own = changes
-                .iter()
-                .filter(|change| change.leader == Some(finding.broker));
-            steps.push_elections(
-                StepCondition::Immediately,
-                own,
-                &move_preconditions(finding),
-            );
-        }
-
-        self.push_reorders(&mut steps, &reorders);
+        self.push_moves(&mut steps, &changes);
+        self.push_moves(&mut steps, &reorders);
 
         let changed = changes
             .iter()
@@ -489,6 +480,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// Returns the new replica orders that make Kafka elect the chosen followers of silent leaders.
+    /// Their steps come last in a plan, because no client waits for them.
     fn reorders<'c>(&self, chosen: &'c LeaderChoices<'a>) -> Vec<PartitionMove<'c>> {
         chosen
             .reorders
@@ -507,10 +499,11 @@ impl<'a> PlanBuilder<'a> {
             .collect()
     }
 
-    /// Adds the steps for [`Self::reorders`]. They come last, because no client waits for them.
-    fn push_reorders(&self, steps: &mut StepBuilder, reorders: &[PartitionMove<'_>]) {
+    /// Adds steps for moves of partitions that the failed brokers lead, for one broker after the
+    /// other.
+    fn push_moves(&self, steps: &mut StepBuilder, moves: &[PartitionMove<'_>]) {
         for finding in self.findings() {
-            let own = reorders
+            let own = moves
                 .iter()
                 .filter(|change| change.leader == Some(finding.broker));
             steps.push_elections(

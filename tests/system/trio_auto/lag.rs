@@ -280,7 +280,7 @@ pub(crate) async fn fall_behind(
     freeze
 }
 
-async fn await_more_records(producer: &Producers, count: usize) {
+pub(crate) async fn await_more_records(producer: &Producers, count: usize) {
     let enough = producer.acknowledged_min() + count;
     until("more acknowledged records", async || {
         (producer.acknowledged_min() >= enough).then_some(())

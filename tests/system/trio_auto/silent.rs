@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
+use tanist_failover::policy::Policy;
 use tanist_lab::client::BatchLoad;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, TopicPlan};
 
 use crate::faults::await_done;
 use crate::gray::inject;
-use crate::lag::{await_other_leader, elections, fall_behind, lost_since, start_acks_one};
+use crate::lag::{
+    await_more_records, await_other_leader, elections, fall_behind, lost_since, start_acks_one,
+};
 use crate::late_requests::forget_pauses;
 use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, until};
 
-/// Kafka fences a broker 7 to 9 s after the cut, and its next heartbeat must arrive before that.
-const CUT_FOR: Duration = Duration::from_secs(6);
-
-/// The default of `act.replace_silent_after`.
-const LEFT_TO_KAFKA_FOR: Duration = Duration::from_secs(15);
+/// The cut lasts for this many records, which is 6 s of the traffic. Kafka fences a broker 7 to 9 s
+/// after the cut, and its next heartbeat must arrive before that.
+const RECORDS_DURING_CUT: usize = 12_000;
 
 /// By the order of the replicas, Kafka would elect b2.
 pub(crate) async fn hang_beside_a_lagging_follower_elects_the_other(testbed: &AutoTestbed) {
@@ -54,15 +55,11 @@ pub(crate) async fn cut_off_zone_loses_no_record(testbed: &AutoTestbed) {
     let from_trio = NODE_IDS.map(|node| format!("client-freeze b1 from tanist{node}"));
     let all = from_cluster.iter().chain(&from_trio);
     let cuts: Vec<_> = all.map(|fault| inject(testbed, fault).0).collect();
-    let before = producer.acknowledged_min();
-    tokio::time::sleep(CUT_FOR).await;
-    let during = producer.acknowledged_min() - before;
+    await_more_records(&producer, RECORDS_DURING_CUT).await;
     for cut in &cuts {
         testbed.cluster.heal(cut).unwrap();
     }
 
-    println!("zone: b1 has acknowledged {during} records during the cut");
-    assert!(during > 5_000, "the producer must go on writing");
     await_done(testbed, &loaded, 1).await;
     testbed.await_calm().await;
     assert_eq!(elections(testbed, &loaded).await, 0);
@@ -81,7 +78,7 @@ pub(crate) async fn leader_that_kafka_keeps_is_replaced_at_last(testbed: &AutoTe
     let took = at.elapsed();
     println!("kept: another broker leads after {took:?}");
     assert!(
-        took > LEFT_TO_KAFKA_FOR - Duration::from_secs(1),
+        took > Policy::default().silence_before_election() - Duration::from_secs(1),
         "{took:?}"
     );
 

@@ -7,6 +7,7 @@ use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
+use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
 use tanist_platform::clock;
 
 use crate::gray::{SEEN_TO_GROW, cut_off_followers, inject, spread_load};
@@ -14,8 +15,8 @@ use crate::shapes::start_producers;
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, RECORDS_PER_S, VICTIM, intents, until};
 use crate::throttle::{await_forecast, set_throttle};
 
-/// librdkafka's default timeout. A single producer sends nothing new before that.
-const BEFORE_A_RETRY: Duration = Duration::from_secs(55);
+/// A single producer sends nothing new before its timeout. Tanist must be a reading faster than that.
+const BEFORE_A_RETRY: Duration = CLIENT_TIMEOUT.saturating_sub(LOG_END_OFFSET_INTERVAL);
 
 /// The only request of the only producer reaches b2, and then b1 is cut off. The offsets are the
 /// same as after a failure of b3, so the first remedy does not help.

@@ -120,10 +120,14 @@ impl Readings {
 
     /// Narrows the followers down if the offsets do not show for which one the writes wait.
     ///
-    /// A broker that has failed as a leader is tried first: the one that this partition has just
-    /// lost, or else one that is `cut_off` from its own followers. Next come the other
-    /// `stuck_leaders`. An election could then give the partition to the broker that is the cause,
-    /// whereas a healthy follower that is taken out joins again at once.
+    /// The first follower that matches is tried:
+    ///
+    /// 1. the leader that this partition has just lost,
+    /// 2. a broker that is `cut_off` from its own followers,
+    /// 3. one of the `stuck_leaders`, whose own writes wait too.
+    ///
+    /// Taking that follower out of the ISR is safer than an election, which could give the partition
+    /// to the broken broker. A healthy follower joins the ISR again at once.
     fn with_next_suspect<'a>(
         &self,
         mut waiting: WaitingPartition<'a>,
