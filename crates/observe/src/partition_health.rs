@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::readings::Readings;
+use super::readings::{Readings, leaders_without_followers};
 use tanist_model::answer::impact::{Availability, BrokerTrouble};
 use tanist_model::answer::status::BrokerView;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
@@ -92,10 +92,11 @@ impl FreshFailures {
         // If it is unclear for which follower the writes wait, and one of the candidates is down,
         // blame only that one and excuse those that run.
         let mut excused = BTreeSet::new();
-        for waiting in readings.partitions_that_wait() {
-            let all = waiting.followers.iter().copied();
+        let all = Vec::from_iter(readings.partitions_that_wait());
+        for waiting in &all {
+            let followers = waiting.followers.iter().copied();
             let (mut stuck, running): (BTreeSet<_>, BTreeSet<_>) =
-                all.partition(|follower| failures.is_down(*follower));
+                followers.partition(|follower| failures.is_down(*follower));
             if stuck.is_empty() || waiting.is_cause_known() {
                 stuck.extend(running);
             } else {
@@ -116,6 +117,14 @@ impl FreshFailures {
                 failures.culprits.leaders.insert(broker);
             } else {
                 failures.culprits.followers.insert(broker);
+            }
+        }
+
+        // A broker that fetches from no leader, and from which no follower fetches, is cut off in
+        // both directions. That explains all waits, so its followers are not suspected.
+        for leader in leaders_without_followers(&all) {
+            if failures.culprits.followers.contains(&leader) {
+                failures.culprits.leaders.insert(leader);
             }
         }
         failures

@@ -51,7 +51,7 @@ use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
 
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
-pub(super) use self::fetching::GrayEvidence;
+pub(super) use self::fetching::{GrayEvidence, leaders_without_followers};
 pub use self::last_isrs::LastIsrs;
 pub use self::log_dirs::BrokerLogDirs;
 pub(super) use self::log_end_offsets::ReplicaLogEndOffset;

@@ -133,8 +133,11 @@ fn judge_canary(
         return None;
     }
 
+    // Writes can wait for a follower whose log is as long as the leader's. And a record can be
+    // missing for too short a time to count as stuck, which is no proof of health either.
     let stays_behind = followers.iter().any(|follower| {
-        !has_fetched(readings, *follower, id, since) && is_behind(readings, *follower, broker, id)
+        !has_fetched(readings, *follower, id, since)
+            && (readings.is_stuck(&id, *follower) || is_behind(readings, *follower, broker, id))
     });
     if canary.needs_fetch || stays_behind {
         Some(Transition::CanaryFailed)

@@ -490,7 +490,7 @@ impl Readings {
 }
 
 /// Returns the leaders of the partitions in which several followers lack records, and none fetches.
-pub(super) fn leaders_without_followers(all: &[WaitingPartition<'_>]) -> BTreeSet<BrokerId> {
+pub(crate) fn leaders_without_followers(all: &[WaitingPartition<'_>]) -> BTreeSet<BrokerId> {
     all.iter()
         .filter(|waiting| waiting.are_behind && waiting.followers.len() > 1)
         .filter(|waiting| waiting.followers.len() + 1 == waiting.partition.isr.len())
