@@ -167,6 +167,9 @@ pub struct State {
 /// The content of a Raft snapshot.
 #[derive(Serialize, Deserialize)]
 struct StateSnapshot {
+    /// The `RECORD_VERSION` of the node that has written it. `None` stands for format 1.
+    #[serde(default)]
+    format: Option<u16>,
     state: State,
     /// The entries of an audit record that is not complete yet, in hex.
     partial_record: Vec<String>,
@@ -277,6 +280,7 @@ impl State {
             .map(hex::encode)
             .collect();
         to_canonical_bytes(&StateSnapshot {
+            format: Some(RECORD_VERSION),
             state: self.clone(),
             partial_record,
         })
@@ -295,6 +299,10 @@ impl State {
                 "it contains audit records of version {}",
                 state.record_version
             )));
+        }
+
+        if snapshot.format.is_none() {
+            state.put_moved_replicas_at_risk();
         }
 
         for entry in snapshot.partial_record {

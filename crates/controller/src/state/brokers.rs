@@ -167,6 +167,19 @@ impl State {
             .map(|(id, order)| (id, order.replicas.as_slice()))
     }
 
+    /// Migrates a state of format 1, which does not say which replicas Tanist's own requests can
+    /// have removed. Those of all partitions that the failover of their broker has moved count.
+    pub(super) fn put_moved_replicas_at_risk(&mut self) {
+        for (broker, status) in &mut self.brokers {
+            status.repair.replicas_at_risk = self
+                .original_orders
+                .iter()
+                .filter(|(_, order)| order.moved_for.contains(broker))
+                .map(|(id, _)| *id)
+                .collect();
+        }
+    }
+
     /// Returns whether Tanist will plan a canary partition for a suspected broker by itself. If
     /// not, a person must take the next step. This only affects the wording of answers and alerts.
     pub(crate) fn will_plan_canary(&self, broker: BrokerId, policy: &Policy) -> bool {

@@ -112,6 +112,28 @@ fn state_of_another_version_is_read_if_its_records_are_known() {
 }
 
 #[test]
+fn state_of_format_1_keeps_its_replicas_at_risk() {
+    let world = failed_over(policy(Mode::Auto));
+    let state = world.controller.state();
+    let at_risk = |document: &serde_json::Value| {
+        let state = State::decode_snapshot(&serde_json::to_vec(document).unwrap()).unwrap();
+        state.brokers[&VICTIM].repair.replicas_at_risk.clone()
+    };
+
+    let bytes = state.encode_snapshot().unwrap();
+    let mut document: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+    assert!(at_risk(&document).is_empty());
+
+    document.as_object_mut().unwrap().remove("format");
+    assert!(!state.original_orders.is_empty());
+    assert!(
+        at_risk(&document)
+            .iter()
+            .eq(state.original_orders.keys().copied())
+    );
+}
+
+#[test]
 fn reason_for_not_acting_is_recorded_again_after_a_minute() {
     let mut world = held();
     world.commit_for_seconds(50);
