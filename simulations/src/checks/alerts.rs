@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::basics::ids::PartitionId;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 
 use super::{Checks, Scene, Violation};
@@ -40,6 +40,8 @@ pub(super) struct AlertChecks {
     offline_since: BTreeMap<PartitionId, Timestamp>,
     under_min_isr_since: BTreeMap<PartitionId, Timestamp>,
     healthy_since: Option<Timestamp>,
+    /// When Tanist last decided to fail each broker over.
+    pub(super) failed_over_at: BTreeMap<BrokerId, Timestamp>,
     /// The last repetition of an alert that is no violation, because several nodes could send
     /// alerts at that time, or because the broker had just failed again.
     excused_repetition: Option<(String, Duration)>,
@@ -71,26 +73,26 @@ impl Checks {
         )
     }
 
-    /// Returns whether the alert that was sent again is a paging alert about a broker that has just
-    /// had a new fault. That repetition is allowed, because the new failure can need an approval at
-    /// once.
+    /// Returns whether the alert that was sent again could not wait: it tells of a new failover, or
+    /// it is a paging alert about a broker's new fault, which can need an approval at once.
     fn repeats_for_new_fault(&self, scene: Scene<'_>) -> bool {
         let Some((key, _)) = &scene.inbox.repeated else {
             return false;
         };
 
-        let page = scene
-            .inbox
-            .active()
-            .find(|alert| alert.key == *key && alert.is_ongoing_page());
-        let Some((broker, _)) = page.and_then(|page| self.incident_faults.get(&page.incident?))
-        else {
+        let Some(alert) = scene.inbox.active().find(|alert| alert.key == *key) else {
+            return false;
+        };
+        let Some((broker, _)) = alert.incident.and_then(|id| self.incident_faults.get(&id)) else {
             return false;
         };
 
-        scene.fault_history.of_brokers.iter().any(|fault| {
-            fault.broker == *broker && scene.now.since(fault.began_at) < REPEATED_WITHIN
-        })
+        let is_recent = |at: Timestamp| scene.now.since(at) < REPEATED_WITHIN;
+        let failed_over_at = self.alerts.failed_over_at.get(broker);
+        let mut faults = scene.fault_history.of_brokers.iter();
+        failed_over_at.copied().is_some_and(is_recent)
+            || (alert.is_ongoing_page()
+                && faults.any(|fault| fault.broker == *broker && is_recent(fault.began_at)))
     }
 
     /// Checks that somebody is paged while partitions do not work.

@@ -11,7 +11,7 @@ use tanist_model::answer::status::IncidentState;
 use tanist_model::audit::record::{AuditRecord, Body, Resolution};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::basics::time::LogTime;
+use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
@@ -42,7 +42,7 @@ impl Checks {
         self.on_finding(scene, &kept.record);
         self.check_gray_finding(scene, &kept.record)?;
         self.check_rejections(scene, &kept.record)?;
-        self.track_record(&kept.record);
+        self.track_record(scene.now, &kept.record);
         self.deleted_records.note_record(&kept.record);
         if kept.record.body == Body::TrioLeaderElected {
             // Check a new trio leader before it decides anything: it must know what its
@@ -118,7 +118,7 @@ impl Checks {
     }
 
     /// Keeps a second copy of the state that must survive a change of trio leader.
-    fn track_record(&mut self, record: &AuditRecord) {
+    fn track_record(&mut self, now: Timestamp, record: &AuditRecord) {
         match &record.body {
             Body::Paused { .. } => self.paused = Some(record.at),
             Body::Resumed { .. } => self.paused = None,
@@ -178,6 +178,7 @@ impl Checks {
                         .rfind(|(_, (failed, _))| *failed == broker);
                     let incident_id = newest.map_or(incident_id, |(id, _)| *id);
                     self.cool_downs.insert(broker, *cool_down_until);
+                    self.alerts.failed_over_at.insert(broker, now);
                     for order in plan
                         .undo
                         .iter()
