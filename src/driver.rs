@@ -24,7 +24,7 @@ use tanist_controller::event::{
 };
 use tanist_controller::planning::{PlanningJob, RequestSender};
 use tanist_controller::requests::router::{Routed, Router};
-use tanist_controller::state::State;
+use tanist_controller::state::decode_state;
 use tanist_controller::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_controller::{Controller, Now};
 use tanist_failover::policy::Mode;
@@ -325,7 +325,7 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
             ConsensusEvent::DuplicateNode(node) => self.step(Event::DuplicateNode(node)),
             ConsensusEvent::ProposalDropped => self.step(Event::ProposalDropped),
             ConsensusEvent::InstallSnapshot { index, state } => {
-                match State::decode_snapshot(&state) {
+                match decode_state(&state) {
                     Ok(state) => {
                         let me = self.controller.me();
                         let head = state.head;

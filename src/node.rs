@@ -497,6 +497,7 @@ impl SharedParts<'_> {
         };
 
         Arc::new(RequestHandler {
+            long_reads: Default::default(),
             history_reader,
             questions,
             kafka: self.kafka.clone(),

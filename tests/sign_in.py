@@ -1,6 +1,6 @@
 """Signs in to the page of a node at an identity provider: sign_in.py TANIST FOLDER
 
-The node runs alone and without Kafka, because signing in needs neither.
+The node is a single one, and runs without Kafka.
 """
 
 import re
@@ -35,6 +35,7 @@ def wait_for(address: str) -> None:
 
 def sign_in(provider: str, node: str) -> None:
     """Does what a browser does, and what a person types."""
+    httpx2.put(f"{provider}/users/olga", json={"preferred_username": "olga"}, timeout=60).raise_for_status()
     browser = httpx2.Client(timeout=60)
     page = browser.get(f"{node}/sign-in?next=/settings").text
     link = re.search(r'href="(/sign-in/start[^"]*)"', page)
@@ -53,35 +54,45 @@ def sign_in(provider: str, node: str) -> None:
     print("olga has signed in")
 
 
+def sign_in_as_olga(provider: str, node: str, account: str) -> httpx2.Response:
+    """Gives an account the name olga, as its owner could, and signs in with it."""
+    httpx2.put(f"{provider}/users/{account}", json={"preferred_username": "olga"}, timeout=60).raise_for_status()
+    browser = httpx2.Client(timeout=60)
+    begun = browser.get(f"{node}/sign-in/start")
+    allowed = httpx2.post(begun.headers["location"], data={"sub": account}, timeout=60)
+    return browser.get(allowed.headers["location"])
+
+
+def name_stays_with_its_account(provider: str, node: str, settings: Path) -> None:
+    other = sign_in_as_olga(provider, node, "other")
+    assert other.status_code == 403 and "belongs to another account" in other.text, other.text
+    assert sign_in_as_olga(provider, node, "olga").is_redirect
+
+    subprocess.run([TANIST, "people", "revoke", "olga", "--config", settings], check=True)
+    assert sign_in_as_olga(provider, node, "other").is_redirect
+    assert sign_in_as_olga(provider, node, "olga").status_code == 403
+
+
 def main() -> None:
-    ports = [free_port() for _ in range(5)]
-    provider, node = f"http://localhost:{ports[3]}", f"http://localhost:{ports[4]}"
-    peers = ", ".join(f'{{ id = {id}, address = "127.0.0.1:{port}" }}' for id, port in zip((1, 2, 3), ports))
+    ports = [free_port() for _ in range(2)]
+    provider, node = f"http://localhost:{ports[0]}", f"http://localhost:{ports[1]}"
     settings, secret = FOLDER / "tanist.toml", FOLDER / "oidc.secret"
-    certificates = FOLDER / "certificates"
     secret.write_text("any\n")
-    create = [TANIST, "node", "certificates", "--for", "localhost,localhost,localhost", "--folder", certificates]
-    subprocess.run(create, check=True)
     settings.write_text(f"""node.id = 1
 node.cluster = "sign-in"
 node.data_dir = "{FOLDER}/data"
-node.listen = "127.0.0.1:{ports[0]}"
-node.tls.cert = "{certificates}/node-1.crt"
-node.tls.key = "{certificates}/node-1.key"
-node.tls.ca = "{certificates}/ca.crt"
-peers = [{peers}]
+peers = []
 kafka.bootstrap.servers = "127.0.0.1:1"
-http.listen = "127.0.0.1:{ports[4]}"
+http.listen = "127.0.0.1:{ports[1]}"
 api.socket = "{FOLDER}/socket"
 api.roles = {{ olga = "operator" }}
 api.oidc.issuer = "{provider}"
 api.oidc.client_id = "tanist"
 api.oidc.secret_file = "{secret}"
-api.oidc.name = "sub"
 """)
     subprocess.run([TANIST, "node", "init", "--config", settings], check=True)
     commands = [
-        [sys.executable, "-m", "oidc_provider_mock", "--port", str(ports[3])],
+        [sys.executable, "-m", "oidc_provider_mock", "--port", str(ports[0])],
         [TANIST, "run", "--config", settings],
     ]
     running = []
@@ -91,6 +102,7 @@ api.oidc.name = "sub"
         wait_for(f"{provider}/.well-known/openid-configuration")
         wait_for(f"{node}/livez")
         sign_in(provider, node)
+        name_stays_with_its_account(provider, node, settings)
     finally:
         for process in running:
             process.terminate()

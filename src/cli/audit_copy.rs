@@ -13,7 +13,7 @@ use crate::command_language::arguments::ExportPart;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::node::data_dir::TemporaryFolder;
-use tanist_model::audit::export::{ExportHeader, from_line, gap_from_line, verify_export};
+use tanist_model::audit::export::{ExportHeader, gap_from_line, split_line, verify_export};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::RecordIndex;
 use tanist_store::audit::{export_folder, verify_folder};
@@ -152,7 +152,7 @@ fn lines_from(
     while let Some(Ok(line)) = lines.peek() {
         let end = match gap_from_line(line) {
             Some(gap) => gap.end,
-            None => from_line(line)?.head(),
+            None => split_line(line)?.0,
         };
         if end.index >= from {
             break;

@@ -1,6 +1,6 @@
 //! Answers `audit list`, `audit show`, `why`, `report` and `replay` from an export, without a node.
 //!
-//! The records go into a temporary audit log, so that the code of a node gives the answers.
+//! The file takes the place of the audit log, so that the code of a node gives the answers.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -16,24 +16,19 @@ use crate::command_language::arguments::Query;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent;
+use crate::node::AUDIT_QUERY_TIMEOUT;
 use crate::node::answers::history_reader::{HistoryReader, history_unavailable};
-use crate::node::data_dir::TemporaryFolder;
 use crate::node::node_clock::NodeClock;
-use crate::node::services::history::new_record;
-use crate::node::{AUDIT_QUERY_TIMEOUT, stop_signal};
-use tanist_model::answer::response::{AnswerFound, OperatorResponse, RequestRefusal};
-use tanist_model::audit::export::{
-    ExportCheck, ExportHeader, from_line, gap_from_line, verify_export,
-};
-use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-use tanist_model::audit::record::AuditRecord;
-use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::answer::response::{AnswerFound, OperatorResponse};
+use tanist_model::audit::export::{ExportCheck, ExportHeader, verify_export};
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::audit::record::decode_record;
 use tanist_model::basics::chain::ChainHead;
-use tanist_model::basics::ids::{ClusterId, NodeId, Term};
+use tanist_model::basics::ids::{ClusterId, NodeId};
 use tanist_model::basics::moment::Period;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
-use tanist_store::audit::{AuditOptions, AuditStore, Identity};
+use tanist_store::audit::{AuditStore, ExportFile, ExportFileError, Identity};
 use tanist_text::render::{time_text, unknown_period};
 
 pub(super) async fn ask(
@@ -43,7 +38,7 @@ pub(super) async fn ask(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let mut input = InputFile::open(file, &std::env::temp_dir())?;
-    let (header, head) = verify(&mut input, file)?;
+    let (mut export, header, head) = Export::load(&mut input, file).await?;
     let is_part = header.is_part();
     // A replay needs an export that begins with the first record, because it also reads records
     // from before the incident, such as the settings.
@@ -62,14 +57,6 @@ pub(super) async fn ask(
             head.index
         )?;
     }
-
-    // Ctrl+C must not leave a copy of the records behind.
-    let stopped = stop_signal()?;
-    let folder = TemporaryFolder::create("tanist-export")?;
-    let mut export = tokio::select! {
-        export = Export::load(&mut input, header, head, &folder.0) => export?,
-        () = stopped => return Ok(ExitStatus::No),
-    };
 
     if let Query::Single(RequestBody::Incidents { since, .. }) = &query {
         let now_ms = NodeClock::Machine.wall_ms();
@@ -105,13 +92,19 @@ pub(super) fn verify(
     input: &mut InputFile,
     file: &Path,
 ) -> anyhow::Result<(ExportHeader, ChainHead)> {
-    let file = file.display();
-    let check = verify_export(input.lines()?, None)
-        .with_context(|| format!("cannot read {file}: check the path"))?;
+    let check = verify_export(input.lines()?, None).with_context(|| unreadable(file))?;
+    require_good(check, file)
+}
 
+fn unreadable(file: &Path) -> String {
+    format!("cannot read {}: check the path", file.display())
+}
+
+fn require_good(check: ExportCheck, file: &Path) -> anyhow::Result<(ExportHeader, ChainHead)> {
     let ExportCheck::Good { header, head, .. } = check else {
         bail!(
-            "cannot use {file} ({check}): keep it, and compare it with a new `tanist audit export`"
+            "cannot use {} ({check}): keep it, and compare it with a new `tanist audit export`",
+            file.display()
         );
     };
     Ok((header, head))
@@ -119,8 +112,7 @@ pub(super) fn verify(
 
 struct Export {
     reader: HistoryReader,
-    /// A gap that stands for the records before the export's first one. The temporary audit log
-    /// needs it, because it must begin with record 1.
+    /// A gap that stands for the records before the export's first one.
     left_out: AuditGap,
     /// When the last record was written, in milliseconds since 1970 UTC.
     last_wall_ms: u64,
@@ -130,51 +122,42 @@ struct Export {
 }
 
 impl Export {
+    /// Verifies an export like [`verify`], and indexes it in the same pass.
     async fn load(
         input: &mut InputFile,
-        header: ExportHeader,
-        head: ChainHead,
-        folder: &Path,
-    ) -> anyhow::Result<Self> {
-        let node = NodeId(1);
-        let cluster = ClusterId(header.cluster);
-        let options = AuditOptions {
-            dir: folder.join("audit"),
-            identity: Identity {
-                node,
-                cluster: cluster.clone(),
+        file: &Path,
+    ) -> anyhow::Result<(Self, ExportHeader, ChainHead)> {
+        let (records, check) = ExportFile::read(input.0.try_clone()?, input.lines()?).map_err(
+            |error| match error {
+                ExportFileError::Io(error) => anyhow::Error::new(error).context(unreadable(file)),
+                other => other.into(),
             },
-            respond_within: AUDIT_QUERY_TIMEOUT,
-        };
-        let (store, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
+        )?;
+        let (header, head) = require_good(check, file)?;
 
-        let left_out = AuditGap {
-            after: ChainHead::GENESIS,
-            end: header.after,
-            reason: AuditGapReason::Expired,
+        let node = NodeId(1);
+        let cluster = ClusterId(header.cluster.clone());
+        let identity = Identity {
+            node,
+            cluster: cluster.clone(),
         };
-        if left_out.records() > 0 {
-            store.add_gap(left_out).await?;
-        }
-        let after_header = input.lines()?.skip(1);
-        copy_records(after_header, head, &store).await?;
-
+        let store = AuditStore::of_export(records, identity, AUDIT_QUERY_TIMEOUT);
         let last_wall_ms = match store.get(head.index).await? {
-            Some(link) => from_canonical_bytes::<AuditRecord>(&link.bytes)?.wall_ms,
+            Some(link) => decode_record(&link.bytes)?.wall_ms,
             None => 0,
         };
 
         let (_, heads) = watch::channel(BTreeMap::from([(node, head)]));
-        let reader = HistoryReader::new(node, Vec::new(), cluster, store, heads);
-        Ok(Self {
-            reader,
-            left_out,
+        let export = Self {
+            reader: HistoryReader::new(node, Vec::new(), cluster, store, heads),
+            left_out: ExportFile::left_out(header.after),
             last_wall_ms,
             cut_off: header.ends_early.then_some(Period {
                 from_ms: last_wall_ms,
                 to_ms: None,
             }),
-        })
+        };
+        Ok((export, header, head))
     }
 }
 
@@ -186,28 +169,26 @@ impl Respondent for Export {
 
         // The audit records do not contain the brokers' session timeout, so the answers below
         // assume the default.
-        let mut answer = match &body {
-            RequestBody::AuditList(search) => self.reader.list(search, clock.wall_ms()).await,
-            RequestBody::Incidents {
-                since,
-                until,
-                limit,
-            } => {
-                // The file says nothing about the time after its last record. That time can be ahead
-                // of this machine's clock, for example just after `tanist demo`.
-                let now_ms = clock.wall_ms();
-                let mut period = Period::between(Some(*since), *until, now_ms);
-                period.to_ms = Some(period.to_ms.unwrap_or(u64::MAX).min(self.last_wall_ms));
-                let incidents =
-                    self.reader
-                        .incidents(period, *limit, now_ms, DEFAULT_SESSION_TIMEOUT);
-                incidents.await.unwrap_or_else(history_unavailable)
-            }
-            _ => self
+        let now_ms = clock.wall_ms();
+        let mut answer = if let RequestBody::Incidents {
+            since,
+            until,
+            limit,
+        } = &body
+        {
+            // The file says nothing about the time after its last record. That time can be ahead of
+            // this machine's clock, for example just after `tanist demo`.
+            let mut period = Period::between(Some(*since), *until, now_ms);
+            period.to_ms = Some(period.to_ms.unwrap_or(u64::MAX).min(self.last_wall_ms));
+            let incidents = self
                 .reader
-                .answer(&body, None, DEFAULT_SESSION_TIMEOUT)
-                .await
-                .unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
+                .incidents(period, *limit, now_ms, DEFAULT_SESSION_TIMEOUT);
+            incidents.await.unwrap_or_else(history_unavailable)
+        } else {
+            let answer = self
+                .reader
+                .answer(&body, None, DEFAULT_SESSION_TIMEOUT, now_ms);
+            answer.await
         };
 
         if let RequestBody::Why { question } = &body
@@ -246,49 +227,4 @@ impl Respondent for Export {
     async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         self.ask(body).await
     }
-}
-
-/// Copies exported records up to `last` into an audit log, and returns their highest term.
-pub(super) async fn copy_records(
-    lines: impl Iterator<Item = io::Result<Vec<u8>>>,
-    last: ChainHead,
-    audit: &AuditStore,
-) -> anyhow::Result<Term> {
-    let mut term = Term(1);
-    let mut copied = ChainHead::GENESIS;
-    for line in lines {
-        let line = line?;
-        if let Some(gap) = gap_from_line(&line) {
-            if gap.end.index > last.index {
-                break;
-            }
-            copied = gap.end;
-            audit.add_gap(gap).await?;
-            continue;
-        }
-
-        let link = from_line(&line)?;
-        if link.index > last.index {
-            break;
-        }
-
-        let record: AuditRecord = from_canonical_bytes(&link.bytes).with_context(|| {
-            format!(
-                "cannot read record {}: use the version of Tanist that wrote it",
-                link.index
-            )
-        })?;
-        copied = link.head();
-        term = term.max(record.term);
-        audit
-            .append(vec![new_record(copied, link.bytes, &record)])
-            .await?;
-    }
-
-    ensure!(
-        copied == last,
-        "the file has changed since its check, and lacks record {}",
-        last.index
-    );
-    Ok(term)
 }

@@ -13,18 +13,21 @@ use anyhow::{Context as _, bail, ensure};
 use super::client::ApiEndpoint;
 use super::find_endpoint;
 use super::input_file::{InputFile, is_standard_stream, nameless_file, private_file};
+use super::progress_bar::ProgressBar;
 use crate::command_language::arguments::Target;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_controller::state::State;
+use crate::node::services::history::new_record;
+use tanist_controller::state::{State, decode_state};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::verification::MissingAuditRecords;
-use tanist_model::audit::chunk::to_entries;
-use tanist_model::audit::export::{ExportCheck, from_line, gap_from_line, verify_export};
+use tanist_model::audit::export::{ExportCheck, gap_from_line, split_line, verify_export};
+use tanist_model::audit::record::decode_record;
 use tanist_model::basics::chain::{ChainHead, sha256};
-use tanist_model::basics::ids::{ClusterId, Digest, RecordIndex};
+use tanist_model::basics::ids::{ClusterId, Digest, RecordIndex, Term};
 use tanist_model::operator::request::RequestBody;
+use tanist_store::audit::{AuditStore, PageLimit};
 use tanist_text::render;
 
 const FORMAT: &str = "tanist-backup-1";
@@ -133,13 +136,14 @@ async fn write_file(file: &File, state: &str, node: &mut ApiEndpoint) -> anyhow:
     let mut out = BufWriter::new(file);
     writeln!(out, "{}\n{state}", first_line(state.as_bytes()))?;
 
+    let bar = ProgressBar { of: "records" };
     let mut from = RecordIndex(1);
     loop {
         let with_header = from == RecordIndex(1);
         let answer = node
             .ask(&RequestBody::AuditExport { from, with_header })
             .await?;
-        let OperatorResponse::ExportPage { lines, next } = answer else {
+        let OperatorResponse::ExportPage { lines, next, last } = answer else {
             bail!("the node cannot read its audit log");
         };
         for line in lines {
@@ -149,6 +153,7 @@ async fn write_file(file: &File, state: &str, node: &mut ApiEndpoint) -> anyhow:
             Some(next) if next > from => from = next,
             Some(_) | None => break,
         }
+        bar.show_export(from, last);
     }
 
     out.flush()?;
@@ -174,7 +179,7 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
         "the file is damaged, or is not a backup"
     );
 
-    let state = State::decode_snapshot(&state)?;
+    let state = decode_state(&state)?;
     ensure!(state.head.index.0 > 0, "the node had no data");
     let (header, gaps) = match verify_export(lines, Some(state.head))? {
         ExportCheck::Good { header, gaps, .. } => (header, gaps),
@@ -214,7 +219,7 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
 fn has_gaps_up_to(file: &mut InputFile, head: ChainHead) -> anyhow::Result<bool> {
     let is_later = |line: &Vec<u8>| match gap_from_line(line) {
         Some(gap) => gap.end.index > head.index,
-        None => from_line(line).is_ok_and(|record| record.index > head.index),
+        None => split_line(line).is_ok_and(|(record, _)| record.index > head.index),
     };
     let restored = export_lines(file)?.take_while(|line| !line.as_ref().is_ok_and(is_later));
 
@@ -236,9 +241,9 @@ fn derive_state(file: &mut InputFile, saved: &State) -> anyhow::Result<State> {
         if state.head == saved.head {
             break;
         }
-        for entry in to_entries(from_line(&line?)?.bytes)? {
-            state.apply(saved.applied, &entry)?;
-        }
+        let line = line?;
+        let (_, bytes) = split_line(&line)?;
+        state.apply_stored(saved.applied, bytes)?;
     }
 
     ensure!(
@@ -246,6 +251,54 @@ fn derive_state(file: &mut InputFile, saved: &State) -> anyhow::Result<State> {
         "its roles, tokens or settings do not follow from its records, so somebody has edited it"
     );
     Ok(state)
+}
+
+/// Copies verified records up to `last` into an audit log, and returns their highest term.
+pub(super) async fn copy_records(
+    lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+    last: ChainHead,
+    audit: &AuditStore,
+) -> anyhow::Result<Term> {
+    let mut term = Term(1);
+    let mut batch = Vec::new();
+    let mut batch_bytes = 0;
+    for line in lines {
+        let line = line?;
+        if let Some(gap) = gap_from_line(&line) {
+            if gap.end.index > last.index {
+                break;
+            }
+            audit.append(std::mem::take(&mut batch)).await?;
+            audit.add_gap(gap).await?;
+            continue;
+        }
+
+        let (head, bytes) = split_line(&line)?;
+        if head.index > last.index {
+            break;
+        }
+
+        let record = decode_record(bytes).with_context(|| {
+            format!(
+                "cannot read record {}: use the version of Tanist that wrote it",
+                head.index
+            )
+        })?;
+        term = term.max(record.term);
+        batch.push(new_record(head, bytes.to_vec(), &record));
+        batch_bytes += bytes.len();
+        if batch_bytes >= PageLimit::MAX.bytes_max || batch.len() >= PageLimit::MAX.records_max {
+            audit.append(std::mem::take(&mut batch)).await?;
+            batch_bytes = 0;
+        }
+    }
+
+    ensure!(
+        audit.append(batch).await? == last,
+        "the file has changed since its check, and lacks record {}",
+        last.index
+    );
+    Ok(term)
 }
 
 /// Returns the lines of the export in a backup.

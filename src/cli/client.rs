@@ -9,6 +9,7 @@ use reqwest::{Certificate, Client, Identity, redirect, retry};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 
+use super::progress_bar::ProgressBar;
 use crate::command_language::address::{ApiAddress, AskError, TlsError, TlsFiles, read};
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::respondent::{Respondent, request_id};
@@ -182,9 +183,27 @@ impl Respondent for ApiEndpoint {
         }
     }
 
+    /// Sends a request, and again for as long as the node still reads its audit log for it.
+    async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        let mut progress = None;
+        loop {
+            let answer = self.ask_twice(body).await?;
+            let OperatorResponse::Refused(RequestRefusal::StillReading { records }) = answer else {
+                return Ok(answer);
+            };
+
+            let of = "audit records read";
+            progress
+                .get_or_insert_with(|| ProgressBar { of })
+                .count(records);
+        }
+    }
+}
+
+impl ApiEndpoint {
     /// Sends a request, and repeats it once if there is no response or the trio leader has just
     /// changed.
-    async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+    async fn ask_twice(&self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         // With the same ID, the node carries the request out at most once.
         let id = request_id();
         match self.send(id, body).await {
@@ -207,9 +226,7 @@ impl Respondent for ApiEndpoint {
             answer => answer,
         }
     }
-}
 
-impl ApiEndpoint {
     /// Sends a request once. If planning a change takes long, says so.
     async fn send(&self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         let mut answer = pin!(self.send_to_any_node(id, body));

@@ -9,8 +9,14 @@ use std::path::Path;
 use anyhow::Context as _;
 use sha2::{Digest as _, Sha256};
 
+use super::progress_bar::ProgressBar;
 use tanist_model::audit::export::read_lines;
 use tanist_model::basics::ids::Digest;
+
+const MIB: usize = 1 << 20;
+
+/// A smaller file is read within a second.
+const PROGRESS_MIB_MIN: usize = 32;
 
 /// Returns whether the path is `-`, which stands for standard input or output.
 pub(super) fn is_standard_stream(path: &Path) -> bool {
@@ -62,10 +68,22 @@ impl InputFile {
         }
     }
 
-    /// Returns all lines, from the first one on.
+    /// Returns all lines, from the first one on. For a large file, a terminal shows the progress.
     pub(super) fn lines(&mut self) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
         self.0.rewind()?;
-        Ok(read_lines(BufReader::new(&self.0)))
+        let all_mib = usize::try_from(self.0.metadata()?.len()).unwrap_or(usize::MAX) / MIB;
+        let bar = (all_mib >= PROGRESS_MIB_MIN).then(|| ProgressBar { of: "MiB" });
+
+        let mut done_bytes = 0;
+        Ok(read_lines(BufReader::new(&self.0)).inspect(move |line| {
+            let before_mib = done_bytes / MIB;
+            done_bytes += line.as_ref().map_or(0, |line| line.len() + 1);
+            if let Some(bar) = &bar
+                && done_bytes / MIB > before_mib
+            {
+                bar.show(done_bytes / MIB, all_mib);
+            }
+        }))
     }
 }
 

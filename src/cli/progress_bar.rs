@@ -2,6 +2,8 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
+use tanist_model::basics::ids::RecordIndex;
+
 /// The width of the bar, in columns of the terminal.
 const WIDTH: usize = 40;
 
@@ -15,6 +17,17 @@ impl ProgressBar {
     pub(super) fn show(&self, done: usize, all: usize) {
         let filled = "#".repeat((WIDTH * done).checked_div(all).unwrap_or(0));
         replace_line(&format!("[{filled:<WIDTH$}] {done} of {all} {}", self.of));
+    }
+
+    /// Shows only a number, for work whose end is not known.
+    pub(super) fn count(&self, done: u64) {
+        replace_line(&format!("{done} {}", self.of));
+    }
+
+    /// Shows how far an export has come, which has `last` records and goes on with `next`.
+    pub(super) fn show_export(&self, next: RecordIndex, last: RecordIndex) {
+        let [done, all] = [next.min(last), last].map(|index| index.0.try_into().unwrap_or(0));
+        self.show(done, all);
     }
 }
 

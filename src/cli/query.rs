@@ -1,6 +1,6 @@
 //! Sends a request from the command line to a node, and prints the answer.
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -10,6 +10,7 @@ use super::chat::{Prompt, ask, chat};
 use super::client::{ApiEndpoint, is_unavailable};
 use super::demotion::{await_maintenance, follow_change};
 use super::export_range::{ExportRange, marked_header};
+use super::progress_bar::ProgressBar;
 use super::repeat::watch;
 use super::{dry_run, mcp};
 use crate::command_language::address::AskError;
@@ -343,12 +344,14 @@ async fn export(
 ) -> anyhow::Result<ExitStatus> {
     let mut range = ExportRange::ask(part, node, style).await?;
     let mut from = range.first;
+    // On a terminal, the records themselves show the progress.
+    let bar = (!std::io::stdout().is_terminal()).then(|| ProgressBar { of: "records" });
     loop {
         let with_header = from == range.first;
         let answer = node
             .ask(&RequestBody::AuditExport { from, with_header })
             .await?;
-        let OperatorResponse::ExportPage { lines, next } = answer else {
+        let OperatorResponse::ExportPage { lines, next, last } = answer else {
             return style.print(&answer, out);
         };
         for (place, mut line) in lines.into_iter().enumerate() {
@@ -359,6 +362,9 @@ async fn export(
             if range.ends_with(line.as_bytes()) {
                 return Ok(ExitStatus::Yes);
             }
+        }
+        if let Some((bar, next)) = bar.as_ref().zip(next) {
+            bar.show_export(next, last);
         }
         match next {
             // Stop if the next page does not advance. Otherwise this loop would never end.
@@ -713,6 +719,7 @@ mod tests {
             };
             let next = (from < 2).then_some(RecordIndex(from + 1));
             OperatorResponse::ExportPage {
+                last: tanist_model::basics::ids::RecordIndex(9),
                 lines: vec![format!("{{\"index\":{from}}}")],
                 next,
             }

@@ -6,18 +6,19 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use nix::unistd::Uid;
 use uuid::Uuid;
 
-use super::audit_export::copy_records;
-use super::backup;
+use super::backup::{self, copy_records};
 use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
 use super::input_file::InputFile;
 use crate::adapters::consensus::CHECKPOINT_NOTE;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
+use crate::command_language::respondent::request_id;
 use crate::config::Settings;
 use crate::node::audit_options;
 use crate::node::data_dir::{CLUSTER_FILE, raft_dir, read_cluster_id};
@@ -26,11 +27,17 @@ use tanist_consensus::wire::EntryKind;
 use tanist_consensus::{
     HardState, LogPosition, Members, RecoveredState, SnapshotData, TrioId, raft_id,
 };
-use tanist_controller::state::{State, UnappliedEntry};
+use tanist_controller::state::{State, UnappliedEntry, decode_state};
+use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::record::{AuditRecord, Body, OLDEST_RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
-use tanist_model::basics::ids::{ClusterId, Person};
+use tanist_model::basics::ids::{Actor, ClusterId, IncidentId, Person};
+use tanist_model::basics::input::Reason;
+use tanist_model::basics::risk::Risk;
+use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::settings::people::grants_beyond;
 use tanist_platform::clock;
 use tanist_store::audit::AuditStore;
 use tanist_store::redb_log::{RaftStore, StoreOwner};
@@ -65,8 +72,8 @@ pub(super) async fn run(
     };
     let words = format!(
         "{} is ready: start this node with `tanist run`.{others}\n\
-         Tanist is paused. Revoked tokens and roles may be back: check `tanist people list` \
-         before you run `tanist resume`",
+         Tanist is paused. All tokens are revoked, and so are the roles that granted more than \
+         api.roles. Give them again with `tanist people`, and then run `tanist resume`",
         settings.node.data_dir.display()
     );
     print_prepared(settings, &cluster, words, output)
@@ -219,7 +226,8 @@ async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> 
     Ok(cluster)
 }
 
-/// Returns the log of the new trio, which ends with the record of the recovery.
+/// Returns the log of the new trio. It ends with the record of the recovery, and with the records
+/// that revoke tokens and roles.
 fn with_record(
     settings: &Settings,
     log: RecoveredState,
@@ -227,29 +235,68 @@ fn with_record(
     body: Body,
 ) -> anyhow::Result<RecoveredState> {
     let state = replay(&log)?;
-    let record = AuditRecord {
-        // The other two nodes may not read a newer format yet.
-        version: state.record_version.max(OLDEST_RECORD_VERSION),
-        at: state.last_record_at,
-        wall_ms: clock::wall_ms(),
-        written_by: settings.node.id,
-        term: log.hard_state.term,
-        policy: state.policy.unwrap_or_else(|| settings.policy.digest()),
-        incident: None,
-        login: None,
-        body,
-    };
+    let revoked = grants_beyond(&settings.api.roles, &state.settings);
+    let revocations = revoked.into_iter().map(|name| revocation(name, &state));
 
-    let bytes = to_canonical_bytes(&record.without_newer_fields()?)?;
+    let mut records = Vec::new();
+    let indexes = state.head.next_index().0..;
+    for (index, body) in indexes.zip(std::iter::once(body).chain(revocations)) {
+        let record = AuditRecord {
+            // The other two nodes may not read a newer format yet.
+            version: state.record_version.max(OLDEST_RECORD_VERSION),
+            at: state.last_record_at,
+            wall_ms: clock::wall_ms(),
+            written_by: settings.node.id,
+            term: log.hard_state.term,
+            policy: state.policy.unwrap_or_else(|| settings.policy.digest()),
+            incident: matches!(body, Body::Change(_)).then_some(IncidentId(index)),
+            login: None,
+            body,
+        };
+        records.push(to_canonical_bytes(&record.without_newer_fields()?)?.into());
+    }
+
     let first = if settings.is_single_node() {
-        let mut alone = log.into_new_trio(settings.node.id, bytes.into());
+        let mut alone = log.into_new_trio(settings.node.id, records);
         alone.snapshot.trio = TrioId::default();
         alone
     } else {
-        log.into_new_trio(raft_id(settings.node.id, &store_id), bytes.into())
+        log.into_new_trio(raft_id(settings.node.id, &store_id), records)
     };
     first.check()?;
     Ok(first)
+}
+
+/// Returns the record of a change that resets the setting `name`.
+fn revocation(name: &str, state: &State) -> Body {
+    let reason = Reason::from_sentence("a restore or recovery can bring back revoked access");
+    let plan = ChangePlan {
+        request: ChangeRequest::TanistSetting {
+            name: name.to_owned(),
+            value: None,
+            reason: reason.clone(),
+        },
+        risk: Risk::None,
+        steps: vec![ChangeStep::ChangeTanist {
+            name: name.to_owned(),
+            from: state.settings.get(name).map(|old| old.value.clone()),
+            to: None,
+        }],
+        finally: None,
+        preview: ChangePreview::default(),
+        warnings: Vec::new(),
+    };
+
+    Body::Change(ChangeRecord::Requested {
+        plan: Arc::new(plan),
+        approvals_needed: 0,
+        expires_at: state.last_record_at,
+        by: Actor::Tanist,
+        request: request_id(),
+        replaces: None,
+        by_assistant: false,
+        reason,
+    })
 }
 
 /// Returns the state after all entries of a log.
@@ -257,7 +304,7 @@ fn replay(log: &RecoveredState) -> anyhow::Result<State> {
     let mut state = if log.snapshot.state.is_empty() {
         State::default()
     } else {
-        State::decode_snapshot(&log.snapshot.state)?
+        decode_state(&log.snapshot.state)?
     };
 
     for entry in &log.entries {
@@ -347,6 +394,48 @@ mod tests {
         assert_eq!(new.snapshot.members, old.snapshot.members);
         assert_eq!(new.snapshot.trio, old.snapshot.trio);
         assert!(replay(&new).unwrap().operator_pause.is_some());
+    }
+
+    #[test]
+    fn recovery_revokes_tokens_and_higher_roles() {
+        let mut settings = Settings::example();
+        settings.api.roles = ["demoted", "promoted"]
+            .map(|name| (Person(name.into()), "operator".parse().unwrap()))
+            .into();
+
+        let mut state = State::default();
+        for (name, value) in [
+            ("act.mode", "auto"),
+            ("api.accounts.promoted", "sha256:01"),
+            ("api.roles.demoted", "reader"),
+            ("api.roles.excluded", "none"),
+            ("api.roles.new", "reader"),
+            ("api.roles.promoted", "admin"),
+            ("api.tokens.promoted", "sha256:02"),
+        ] {
+            let setting = serde_json::json!({
+                "value": value, "change": 1, "by": "root", "reason": null, "wall_ms": 0,
+            });
+            let setting = serde_json::from_value(setting).unwrap();
+            state.settings.insert(name.to_owned(), setting);
+        }
+
+        let mut old = RecoveredState::new_trio([1, 2, 3].map(NodeId).into());
+        old.snapshot.state = state.encode_snapshot().unwrap().into();
+        let body = Body::TrioRecovered {
+            by: person(),
+            backup: None,
+        };
+        let new = with_record(&settings, old, [7; 16], body).unwrap();
+
+        let kept = [
+            "act.mode",
+            "api.accounts.promoted",
+            "api.roles.demoted",
+            "api.roles.excluded",
+        ];
+        assert!(replay(&new).unwrap().settings.keys().eq(kept));
+        assert_eq!(new.hard_state.commit, RaftIndex(5));
     }
 
     #[test]

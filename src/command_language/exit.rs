@@ -163,6 +163,7 @@ impl ExitStatus {
             | RequestRefusal::GroupsNotRead
             | RequestRefusal::EventsUnreadable
             | RequestRefusal::NotAdmitted
+            | RequestRefusal::StillReading { .. }
             | RequestRefusal::AuditRebuilding => Self::No,
             RequestRefusal::AlreadyApproved { .. }
             | RequestRefusal::OwnRequest { .. }

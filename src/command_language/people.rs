@@ -51,7 +51,7 @@ pub fn create_token() -> Option<String> {
 }
 
 /// Returns the request that makes `token` the only token of a person. With `None`, the request
-/// revokes the person's token.
+/// revokes the person's token, and frees the name from its account at the identity provider.
 pub fn token_request(person: Person, token: Option<&str>) -> RequestBody {
     set(&PersonSetting::Token(person), token.map(digest))
 }
@@ -59,6 +59,11 @@ pub fn token_request(person: Person, token: Option<&str>) -> RequestBody {
 /// Returns the request that gives a role to a person.
 pub fn role_request(person: Person, role: UserRole) -> RequestBody {
     set(&PersonSetting::Role(person), Some(role.to_string()))
+}
+
+/// Returns the request that binds a name to the account with this digest, unless it has another.
+pub fn account_request(person: Person, digest: String) -> RequestBody {
+    set(&PersonSetting::Account(person), Some(digest))
 }
 
 fn set(setting: &PersonSetting, value: Option<String>) -> RequestBody {

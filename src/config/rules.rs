@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use http::Uri;
 
@@ -12,6 +13,9 @@ use tanist_model::kafka::authentication::SaslMechanism;
 
 use super::host_port::HostPort;
 use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, LlmSection, Settings};
+
+/// Tanist deletes expired audit records once a day, so a shorter retention is a typing error.
+const RETENTION_MIN: Duration = Duration::from_hours(24);
 
 /// Checks the rules between settings. For each broken rule, returns the name of a setting and how
 /// to correct it.
@@ -29,6 +33,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let addresses: BTreeSet<&HostPort> = peers.iter().map(|peer| &peer.address).collect();
     let is_trio = [peers.len(), ids.len(), addresses.len()] == [3; 3] && !ids.contains(&NodeId(0));
     let is_single = settings.is_single_node();
+    let retention = settings.audit.retention;
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
 
     // `api.public_url` may use plain HTTP, because people can reach the web page through an SSH
@@ -86,6 +91,12 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
             public_url_problem.is_some(),
             "api.public_url",
             public_url_problem.unwrap_or_default(),
+        ),
+        (
+            !retention.is_zero() && retention < RETENTION_MIN,
+            "audit.retention",
+            "less than a day would delete nearly the whole audit log, and \"m\" means minutes: \
+             write six months as \"183d\", or remove this setting to keep all records",
         ),
         (
             llm.url.is_some() != llm.model.is_some(),

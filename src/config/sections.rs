@@ -344,8 +344,9 @@ settings! {
         slack_webhook_file as "slack.webhook_file": Option<PathBuf>,
             optional "/etc/tanist/slack.url";
         /// Lowest level that Slack gets: "page" (somebody must act now), "ticket" (somebody should
-        /// look at it during the day) or "information" (no action is needed).
-        slack_level as "slack.level": AlertLevel, default AlertLevel::Ticket;
+        /// look at it during the day) or "information" (no action is needed). A failover that
+        /// has worked is information.
+        slack_level as "slack.level": AlertLevel, default AlertLevel::Information;
         /// File that contains the key of a PagerDuty integration of the type "Events API V2".
         pagerduty_key_file as "pagerduty.key_file": Option<PathBuf>,
             optional "/etc/tanist/pagerduty.key";
@@ -360,7 +361,7 @@ settings! {
         teams_webhook_file as "teams.webhook_file": Option<PathBuf>,
             optional "/etc/tanist/teams.url";
         /// Lowest level that Teams gets.
-        teams_level as "teams.level": AlertLevel, default AlertLevel::Ticket;
+        teams_level as "teams.level": AlertLevel, default AlertLevel::Information;
         /// File that contains the URL of your own program, which gets all alerts as CloudEvents in
         /// JSON.
         webhook_url_file as "webhook.url_file": Option<PathBuf>, optional "/etc/tanist/webhook.url";
@@ -535,7 +536,8 @@ settings! {
     /// The audit log.
     pub struct AuditSection {
         /// Tanist deletes older records from the audit log once a day, for example with "400d".
-        /// Zero keeps all records. If the nodes differ, the longest time applies.
+        /// The shortest time is a day, and zero keeps all records. If the nodes differ, the longest
+        /// time applies.
         retention: Duration, default Duration::ZERO,
             within Duration::ZERO..=Duration::from_hours(24 * 36_500);
     }

@@ -184,6 +184,18 @@ ping_interval = "1s"
 }
 
 #[test]
+fn retention_of_less_than_a_day_is_refused() {
+    refused(
+        &format!("{SMALL}\n[audit]\nretention = \"6m\""),
+        &[],
+        expect![[r#"
+            the settings are not valid:
+              t.toml:11: audit.retention: less than a day would delete nearly the whole audit log, and "m" means minutes: write six months as "183d", or remove this setting to keep all records
+        "#]],
+    );
+}
+
+#[test]
 fn broken_rules_between_settings_are_reported() {
     let text = SMALL.replace("node.id = 2", "node.id = 4")
         + r#"

@@ -346,6 +346,7 @@ impl SimulatedNode {
         // The simulated brokers have no addresses.
         kafka.brokers.clear();
         let handler = Arc::new(RequestHandler {
+            long_reads: Default::default(),
             history_reader: HistoryReader::new(
                 id,
                 peers,

@@ -199,7 +199,8 @@ async fn export(demo: &mut Demo, nodes: &mut SimulatedNodes) -> anyhow::Result<S
             from,
             with_header: text.is_empty(),
         };
-        let OperatorResponse::ExportPage { lines, next } = nodes.ask(request, demo).await? else {
+        let OperatorResponse::ExportPage { lines, next, .. } = nodes.ask(request, demo).await?
+        else {
             bail!("cannot export the audit log: please report this bug");
         };
         text.extend(lines.into_iter().map(|line| line + "\n"));

@@ -83,7 +83,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<ConsensusEvent>) -> Sto
         pause_file: PauseFile::Absent,
     };
 
-    let controller = Controller::new(options, State::default());
+    let controller = Controller::new(options, tanist_controller::state::State::default());
     let roles = watch::channel(NodeRole::Leaderless(Term(0))).0;
     let ports = Ports {
         probe: Broken,

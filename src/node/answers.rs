@@ -1,6 +1,7 @@
 //! How a node answers people, web pages and monitoring systems.
 
 pub(crate) mod history_reader;
+pub(crate) mod long_reads;
 pub(crate) mod monitoring_pages;
 mod page_answers;
 pub(crate) mod request_handler;

@@ -13,12 +13,14 @@ use openidconnect::{
     PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
 };
 use reqwest::Certificate;
+use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::recent::Recent;
+use crate::command_language::people::digest;
 use crate::config::Settings;
 use crate::config::sections::PersonClaim;
-use crate::server::access::{IdentityProvider, SignIn, SignInSecrets};
+use crate::server::access::{Account, IdentityProvider, SignIn, SignInSecrets};
 use tanist_model::basics::ids::Person;
 use tanist_platform::http_client::http_client;
 
@@ -142,7 +144,7 @@ impl OpenIdConnect {
         back_to: String,
         code: String,
         secrets: SignInSecrets,
-    ) -> anyhow::Result<Person> {
+    ) -> anyhow::Result<Account> {
         let _permit = self.free.try_acquire().context(CROWDED)?;
         let http = self.http()?;
         let client = self.connect(back_to, &http).await?;
@@ -171,9 +173,12 @@ impl OpenIdConnect {
                 self.name
             )
         };
-        name.filter(|name| !name.trim().is_empty())
-            .map(Person)
-            .ok_or_else(missing)
+        let name = name.filter(|name| !name.trim().is_empty());
+        let identity = json!([claims.issuer().as_str(), claims.subject().as_str()]);
+        Ok(Account {
+            person: Person(name.ok_or_else(missing)?),
+            digest: digest(&identity.to_string()),
+        })
     }
 }
 
@@ -187,7 +192,7 @@ impl IdentityProvider for OpenIdConnect {
         back_to: String,
         code: String,
         secrets: SignInSecrets,
-    ) -> BoxFuture<'_, anyhow::Result<Person>> {
+    ) -> BoxFuture<'_, anyhow::Result<Account>> {
         self.finish(back_to, code, secrets).boxed()
     }
 }

@@ -70,7 +70,10 @@ mod tests {
     fn secrets_are_compared_but_not_shown() {
         let own = with("hunter2", UserRole::Reader, "/a");
         let other = with("hunter3", UserRole::Admin, "/a");
-        assert_eq!(own.differences(&other), ComparedSetting::ALL);
+        assert_eq!(
+            tanist_model::settings::node::differences(&own.digests, &other.digests),
+            ComparedSetting::ALL
+        );
         assert_eq!(own, with("hunter2", UserRole::Reader, "/b"));
         assert!(!serde_json::to_string(&own).unwrap().contains("hunter"));
     }

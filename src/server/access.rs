@@ -101,13 +101,23 @@ pub trait IdentityProvider: std::fmt::Debug + Send + Sync {
     /// Prepares a sign-in. Afterwards, the provider sends the person to the address `back_to`.
     fn begin(&self, back_to: String) -> BoxFuture<'_, anyhow::Result<SignIn>>;
 
-    /// Returns the person for a code from the provider.
+    /// Returns the account for a code from the provider.
     fn finish(
         &self,
         back_to: String,
         code: String,
         secrets: SignInSecrets,
-    ) -> BoxFuture<'_, anyhow::Result<Person>>;
+    ) -> BoxFuture<'_, anyhow::Result<Account>>;
+}
+
+/// An account at the identity provider.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Account {
+    /// The name that the account has now. People can often change it themselves.
+    pub person: Person,
+    /// The digest of the issuer and the subject, which identify the account for good (OpenID
+    /// Connect Core, section 5.7).
+    pub digest: String,
 }
 
 /// A person who is about to sign in.

@@ -73,6 +73,8 @@ pub struct Metrics {
     pub kafka_response_bytes: BTreeMap<String, u64>,
     /// The last record in this node's audit log. `None` until that is open.
     pub stored_record: Option<RecordIndex>,
+    /// The size of this node's audit log on the disk. `None` until that is open.
+    pub store_bytes: Option<u64>,
     /// The number of reviews with each outcome. Empty without a language model.
     pub reviews: Vec<(&'static str, u64)>,
     /// `None` if this node does not show metrics of single topics.
@@ -121,6 +123,13 @@ impl Collector for Metrics {
                 "tanist_audit_stored_record",
                 "Number of the last record that this node has stored in its audit log",
                 i64::try_from(index.0).unwrap_or(i64::MAX),
+            )?;
+        }
+        if let Some(bytes) = self.store_bytes {
+            page.number(
+                "tanist_audit_store_bytes",
+                "Size of this node's audit log on the disk",
+                i64::try_from(bytes).unwrap_or(i64::MAX),
             )?;
         }
         page.counter(

@@ -85,11 +85,26 @@ impl People {
         })
     }
 
-    /// Returns the last changes of a person's role and token.
+    /// Returns the digest of the account at the identity provider to which a name is bound.
+    pub(super) fn account_of(&self, person: &Person) -> Option<String> {
+        let name = PersonSetting::Account(person.clone()).name();
+        Some(self.changed.borrow().get(&name)?.value.clone())
+    }
+
+    /// Waits until this node knows an account of the person.
+    pub(super) async fn wait_for_account(&self, person: &Person) {
+        let name = PersonSetting::Account(person.clone()).name();
+        let mut changed = self.changed.clone();
+        // An error means that the node stops. The name then stays unbound, which refuses the sign-in.
+        let _ = changed.wait_for(|all| all.contains_key(&name)).await;
+    }
+
+    /// Returns the last changes of a person's role, token and account.
     pub(super) fn changes_of(&self, person: &Person) -> Vec<ChangeId> {
         let settings = [
             PersonSetting::Role(person.clone()),
             PersonSetting::Token(person.clone()),
+            PersonSetting::Account(person.clone()),
         ];
         let changed = self.changed.borrow();
         settings
@@ -110,9 +125,11 @@ impl People {
             .filter_map(|name| PersonSetting::from_name(name))
         {
             match setting {
-                PersonSetting::Role(person) => drop(known.insert(person)),
-                PersonSetting::Token(person) => drop(with_token.insert(person)),
-            }
+                PersonSetting::Role(person) | PersonSetting::Account(person) => {
+                    known.insert(person)
+                }
+                PersonSetting::Token(person) => with_token.insert(person),
+            };
         }
 
         known.extend(with_token.iter().cloned());
@@ -121,12 +138,14 @@ impl People {
                 .role_and_source(&person)
                 .unwrap_or((UserRole::Reader, RoleSource::Default));
             let has_token = with_token.contains(&person);
+            let has_account = self.account_of(&person).is_some();
             (
                 person,
                 PersonView {
                     role,
                     role_source,
                     has_token,
+                    has_account,
                 },
             )
         };
@@ -200,6 +219,7 @@ pub(super) mod tests {
             role: UserRole::Reader,
             role_source,
             has_token,
+            has_account: false,
         };
         let by_root = RoleSource::ChangedBy {
             admin: Person("root".to_owned()).into(),

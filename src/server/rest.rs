@@ -218,6 +218,7 @@ fn respond(answer: &OperatorResponse) -> Response {
             | RequestRefusal::NoMetadata
             | RequestRefusal::NotAdmitted
             | RequestRefusal::AuditRebuilding
+            | RequestRefusal::StillReading { .. }
             | RequestRefusal::GroupsNotRead
             | RequestRefusal::EventsUnreadable,
         )

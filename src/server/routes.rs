@@ -38,7 +38,10 @@ pub fn routes(site: Site, answer: Answer, access: Access) -> Router {
     let pages = page::router(site.clone())
         .merge(rest::router(site.clone()))
         .merge(mcp::router(site));
-    secure(pages.merge(command_line::router(answer)), access)
+    let commands = command_line::router(Arc::clone(&answer));
+
+    // A first sign-in at the identity provider sends a request too.
+    secure(pages.merge(commands), access).layer(axum::Extension(answer))
 }
 
 /// Refuses requests from unknown people, and adds the page where they sign in.

@@ -11,8 +11,9 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use serde_json::Value;
-use tanist_model::audit::record::{OLDEST_RECORD_VERSION, RECORD_VERSION};
+use tanist_model::audit::record::{OLDEST_RECORD_VERSION, RECORD_VERSION, format_12};
 use tanist_platform::clock;
+use tanist_store::events::EventFiles;
 
 /// An election takes a few seconds. The rest is a margin for busy machines.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -24,7 +25,9 @@ struct FrozenTrio {
 }
 
 fn all_versions() -> impl Iterator<Item = FrozenTrio> {
-    (OLDEST_RECORD_VERSION..=RECORD_VERSION).map(FrozenTrio::unpack)
+    let versions =
+        std::iter::once(format_12::VERSION).chain(OLDEST_RECORD_VERSION..=RECORD_VERSION);
+    versions.map(FrozenTrio::unpack)
 }
 
 impl FrozenTrio {
@@ -121,7 +124,8 @@ impl FrozenTrio {
     }
 
     /// Starts the nodes. Each must have the old records and state, and add a record to them.
-    async fn start_and_check(&mut self) {
+    /// `role` is what the approver ada may do afterwards.
+    async fn start_and_check(&mut self, role: Option<&str>) {
         for id in 1..=3 {
             let log = File::create(self.folder.path().join(format!("{id}.log"))).unwrap();
             let mut command = self.command(&format!("run --config {id}.toml"));
@@ -152,12 +156,9 @@ impl FrozenTrio {
             );
 
             let people = self.run(&format!("people list --config {id}.toml"));
-            assert!(
-                people
-                    .lines()
-                    .any(|line| line.contains("ada") && line.contains("approver")),
-                "{people}"
-            );
+            let ada = people.lines().find(|line| line.starts_with("ada "));
+            let found = ada.and_then(|line| line.split_whitespace().nth(1));
+            assert_eq!(found, role, "{people}");
 
             let is_paused = |status: &str| status.contains(r#""paused":{"by_person""#);
             let status = self
@@ -189,7 +190,7 @@ impl Drop for FrozenTrio {
 #[tokio::test]
 async fn trio_continues_with_old_data_folders() {
     for mut trio in all_versions() {
-        trio.start_and_check().await;
+        trio.start_and_check(Some("approver")).await;
     }
 }
 
@@ -206,7 +207,7 @@ async fn old_backup_is_restored() {
         assert!(trio.run(restore).contains("nothing was changed"));
         trio.run("node init --config 2.toml");
         trio.run("node init --config 3.toml");
-        trio.start_and_check().await;
+        trio.start_and_check(None).await;
     }
 }
 
@@ -245,6 +246,25 @@ fn old_export_is_verified_listed_and_explained() {
             .unwrap();
         let answer: Value = serde_json::from_slice(&replay.stdout).unwrap();
         assert_eq!(answer["kind"], "replayed", "{answer}");
+    }
+}
+
+#[test]
+fn old_events_and_the_saved_cluster_are_read() {
+    for trio in all_versions() {
+        let folder = trio.folder.path().join("node-1/events");
+        let files = EventFiles::new(folder.clone(), u64::MAX);
+        assert!(files.last_state().is_some());
+
+        let mut lines = 0;
+        for path in fs::read_dir(folder).unwrap().map(|one| one.unwrap().path()) {
+            if path.extension().is_some_and(|ending| ending == "ndjson") {
+                lines += fs::read_to_string(path).unwrap().lines().count();
+            }
+        }
+        let mut events = 0;
+        files.read(0, |_| events += 1).unwrap();
+        assert!(events > 0 && events == lines, "{events} of {lines}");
     }
 }
 

@@ -9,6 +9,7 @@ mod balance;
 mod consensus;
 mod decisions;
 mod documents;
+mod format_12;
 mod formats;
 mod incident_summary;
 mod injected_bugs;

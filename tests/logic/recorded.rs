@@ -11,8 +11,7 @@ use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::incident::IncidentsView;
 use tanist_model::audit::export::{from_line, read_lines, verify_export};
-use tanist_model::audit::record::{AuditRecord, Body};
-use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::audit::record::{AuditRecord, Body, decode_record};
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_text::render::totals;
@@ -33,7 +32,7 @@ pub(crate) fn records(file: &Path) -> Vec<AuditRecord> {
         .unwrap();
     lines[1..]
         .iter()
-        .map(|line| from_canonical_bytes(&from_line(line).unwrap().bytes).unwrap())
+        .map(|line| decode_record(&from_line(line).unwrap().bytes).unwrap())
         .collect()
 }
 

@@ -127,8 +127,17 @@ fn plan_value(
         }
 
         let value = value.map(str::to_owned);
-        if value == changed.get(name).map(|now| now.value.clone()) {
+        let present = changed.get(name).map(|now| now.value.clone());
+        let other = setting.ends_with_reset();
+        let ends_other = value.is_none() && other.is_some_and(|other| changed.contains_key(&other));
+        if value == present && !ends_other {
             return Err(ChangeRefusal::NothingToChange);
+        }
+
+        // If two accounts sign in with the same name at once, the first one keeps it.
+        if let (PersonSetting::Account(_), Some(value), Some(_)) = (&setting, &value, &present) {
+            let allowed = "no other account, until `tanist people revoke NAME` ends this one";
+            return Err(invalid_value(name, value, allowed.to_owned()));
         }
 
         // A setting about a person needs no approval. Only admins can request it, and a lost token

@@ -222,10 +222,10 @@ impl RecoveredState {
         first
     }
 
-    /// Continues this log in a new trio, whose only voter is `id`, with `record` as the next entry.
+    /// Continues this log in a new trio, whose only voter is `id`, with `records` as the next entries.
     ///
     /// All entries count as committed, because the lost nodes may have committed any of them.
-    pub fn into_new_trio(mut self, id: NodeId, record: Bytes) -> Self {
+    pub fn into_new_trio(mut self, id: NodeId, records: Vec<Bytes>) -> Self {
         self.snapshot.members = Members::voters([id]);
         self.snapshot.trio = TrioId::founded_by(&self.snapshot.members.voters);
 
@@ -238,18 +238,19 @@ impl RecoveredState {
             }
         }
 
-        let index = RaftIndex(self.last_index().0.saturating_add(1));
         let term = self.hard_state.term;
-        self.entries.push(LogEntry {
-            index,
-            term,
-            kind: EntryKind::Record,
-            bytes: record,
-        });
+        for bytes in records {
+            self.entries.push(LogEntry {
+                index: RaftIndex(self.last_index().0.saturating_add(1)),
+                term,
+                kind: EntryKind::Record,
+                bytes,
+            });
+        }
         self.hard_state = HardState {
             term,
             vote: None,
-            commit: index,
+            commit: self.last_index(),
         };
         self
     }

@@ -609,7 +609,9 @@ impl Controller {
         self.stop_leading();
         match role {
             NodeRole::Leader(term) => {
-                let all_nodes_were_down = !self.has_known_a_trio_leader;
+                let leaderless_for = self
+                    .has_known_a_trio_leader
+                    .then(|| now.at.since(self.trio_leader_lost_at));
                 self.has_known_a_trio_leader = true;
 
                 let unrecorded = self.trio_leader_lost_at.since(self.last_record_seen_at);
@@ -617,7 +619,7 @@ impl Controller {
                 self.trio_leader = Some(TrioLeader::new(
                     &mut context,
                     term,
-                    all_nodes_were_down,
+                    leaderless_for,
                     unrecorded,
                 ));
             }
@@ -676,6 +678,7 @@ impl Controller {
             }
             RequestBody::StateExport => match context.state.encode_snapshot() {
                 Ok(bytes) => OperatorResponse::ExportPage {
+                    last: context.state.head.index,
                     lines: vec![String::from_utf8_lossy(&bytes).into_owned()],
                     next: None,
                 },

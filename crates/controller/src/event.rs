@@ -26,7 +26,7 @@ use tanist_model::operator::access::{RefusalBatch, Refusals};
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
 use tanist_model::operator::sent_alert::SentAlerts;
-use tanist_model::settings::node::NodeSettings;
+use tanist_model::settings::node::{NodeSettings, SettingDigests};
 use tanist_observe::applications::TopicsByGroup;
 use tanist_text::render::answer::groups::GroupAlerts;
 
@@ -172,6 +172,10 @@ pub struct PeerReport {
     pub leads: bool,
     #[serde(default)]
     pub audit: Box<AuditReport>,
+    /// The sender's settings that must be the same on all nodes. Some can contain a password, so
+    /// their digests never enter an audit record or an answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setting_digests: Option<SettingDigests>,
 }
 
 /// Facts about a node that the trio leader should record. The node repeats them in its reports
@@ -197,6 +201,9 @@ pub struct AuditReport {
     pub proposed_gap: Option<AuditGap>,
     /// What is wrong with the audit log of this node or of another one, as full sentences.
     pub problems: Vec<String>,
+    /// The size of the store on the disk. It stays on the node, for its metrics.
+    #[serde(skip)]
+    pub store_bytes: Option<u64>,
 }
 
 /// A message between nodes, apart from Raft.

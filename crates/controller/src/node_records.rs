@@ -2,15 +2,16 @@
 //! settings. The node repeats them in each report until the replicated state shows them. So they
 //! survive a lost message and a change of the trio leader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::event::Unrecorded;
+use super::event::{PeerReport, Unrecorded};
 use super::state::State;
 use tanist_model::audit::record::{Body, NodeVersion};
 use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::operator::access::{RefusalBatch, Refusals};
-use tanist_model::settings::node::NodeSettings;
+use tanist_model::settings::node::{NodeSettings, SettingDigests, differences};
 use tanist_text::render::audit::access::settings_difference;
 
 /// The facts about this node that should appear in the audit log.
@@ -40,8 +41,8 @@ impl NodeRecords {
         self.reported.settings = self
             .settings
             .as_ref()
-            .filter(|own| recorded != Some(*own))
-            .cloned();
+            .map(NodeSettings::without_secrets)
+            .filter(|own| recorded != Some(own));
         self.reported
             .refusals
             .take_if(|batch| is_recorded(me, batch.until_wall_ms, state));
@@ -55,6 +56,10 @@ impl NodeRecords {
                 refusals: std::mem::take(&mut self.refusals),
             });
         }
+    }
+
+    pub(super) fn setting_digests(&self) -> Option<SettingDigests> {
+        Some(self.settings.as_ref()?.digests.clone())
     }
 
     pub(super) fn late_responses(&self) -> &BTreeSet<OpenRequest> {
@@ -118,16 +123,18 @@ pub(super) fn uncommitted_records(node: NodeId, reported: &Unrecorded, state: &S
         });
     }
 
+    // A node of format 1 reports all its digests here.
+    let settings = reported.settings.as_ref();
     let recorded = state.node_settings.get(&node);
-    if let Some(settings) = &reported.settings
-        && recorded != Some(settings)
+    if let Some(settings) = settings.map(NodeSettings::without_secrets)
+        && recorded != Some(&settings)
     {
         records.push(Body::NodeSettingsChanged {
             node,
-            settings: settings.clone(),
             changed: recorded
-                .map(|old| old.differences(settings))
+                .map(|old| differences(&old.digests, &settings.digests))
                 .unwrap_or_default(),
+            settings,
         });
     }
 
@@ -148,11 +155,13 @@ fn is_recorded(node: NodeId, until_wall_ms: u64, state: &State) -> bool {
     state.refusals_until_wall_ms.get(&node) == Some(&until_wall_ms)
 }
 
-/// Returns a sentence for each node whose recorded settings differ from the most common ones.
-pub(super) fn settings_differences(voters: &BTreeSet<NodeId>, state: &State) -> Vec<String> {
-    let known: Vec<(NodeId, &NodeSettings)> = voters
+/// Returns a sentence for each node whose reported settings differ from the most common ones.
+pub(super) fn settings_differences(
+    reports: &BTreeMap<NodeId, (Timestamp, PeerReport)>,
+) -> Vec<String> {
+    let known: Vec<(NodeId, &SettingDigests)> = reports
         .iter()
-        .filter_map(|node| Some((*node, state.node_settings.get(node)?)))
+        .filter_map(|(node, (_, report))| Some((*node, report.setting_digests.as_ref()?)))
         .collect();
     let most_common = known
         .iter()
@@ -163,7 +172,7 @@ pub(super) fn settings_differences(voters: &BTreeSet<NodeId>, state: &State) -> 
 
     let mut sentences = Vec::new();
     for (node, settings) in known {
-        let differences = settings.differences(common);
+        let differences = differences(settings, common);
         if !differences.is_empty() {
             sentences.push(settings_difference(node, other, &differences));
         }

@@ -171,6 +171,7 @@ impl Observations {
             history_rebuilt: self.history_rebuilt,
             leads: self.leads,
             audit: self.audit.clone(),
+            setting_digests: self.node_records.setting_digests(),
         }
     }
 

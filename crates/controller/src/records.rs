@@ -21,9 +21,9 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::{
-    AuditRecord, Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Withdrawal,
+    AuditRecord, Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Withdrawal, decode_new_record,
 };
-use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex, Term};
 use tanist_model::basics::time::{LogTime, Timestamp};
@@ -492,7 +492,7 @@ impl RecordWriter {
         if let Some(intent) = &mut self.intent
             && intent.record.is_none()
         {
-            intent.record = from_canonical_bytes(&intent.bytes).ok();
+            intent.record = decode_new_record(&intent.bytes).ok();
         }
     }
 
@@ -531,7 +531,7 @@ fn version_to_write(
 /// Each node has recorded in the audit log which version it can read, so the trio leader never
 /// waits for a node to tell it. A node that has recorded none may run the oldest release, and
 /// counts as reading only the oldest version.
-fn batch_version(context: &StepContext<'_>) -> u16 {
+pub(crate) fn batch_version(context: &StepContext<'_>) -> u16 {
     let is_simulated = context.observations.node_records.version.is_none();
     if is_simulated {
         return RECORD_VERSION;

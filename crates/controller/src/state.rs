@@ -12,6 +12,7 @@ mod parts;
 mod recovery;
 mod remedies;
 mod restart;
+mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,9 +23,6 @@ use serde::{Deserialize, Serialize};
 use tanist_model::audit::change::Change;
 use tanist_model::audit::chunk::Assembler;
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-use tanist_model::basics::canonical_json::{
-    CanonicalError, from_canonical_bytes, to_canonical_bytes,
-};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::demotion::{Demotions, ReplicaOrders};
@@ -33,7 +31,8 @@ use tanist_model::settings::node::NodeSettings;
 use tanist_observe::partition_health::lost_replicas_by_broker;
 
 use tanist_model::audit::record::{
-    AuditRecord, Body, NodeVersion, PauseFile, RECORD_VERSION, Resolution, Withdrawal,
+    AuditRecord, Body, NodeVersion, PauseFile, Resolution, UnreadableRecord, Withdrawal,
+    decode_new_record, decode_record,
 };
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::basics::ids::{
@@ -61,6 +60,7 @@ pub use incidents::{FailbackLoss, Incident, Symptoms};
 pub use parts::{
     Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, UnappliedEntry, WithdrawnPlan,
 };
+pub use snapshot::{SnapshotError, decode_state};
 
 /// How many operator requests are remembered to recognise a repeated one. A request is repeated
 /// within seconds, if its response was lost.
@@ -164,25 +164,6 @@ pub struct State {
     partial_record: Assembler,
 }
 
-/// The content of a Raft snapshot.
-#[derive(Serialize, Deserialize)]
-struct StateSnapshot {
-    /// The `RECORD_VERSION` of the node that has written it. `None` stands for format 1.
-    #[serde(default)]
-    format: Option<u16>,
-    state: State,
-    /// The entries of an audit record that is not complete yet, in hex.
-    partial_record: Vec<String>,
-}
-
-/// The bytes are not a valid state.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "cannot read the state snapshot: {0}; if another node has a newer version of Tanist, upgrade \
-     this node"
-)]
-pub struct SnapshotError(String);
-
 impl State {
     /// Applies a committed entry. Returns the audit record that it completes.
     ///
@@ -194,6 +175,13 @@ impl State {
     ) -> Result<Option<CommittedRecord>, UnappliedEntry> {
         let applied = self.apply_predecoded(index, entry, |_| None)?;
         Ok(applied.map(|(committed, _)| committed))
+    }
+
+    /// Applies a whole audit record from a verified audit log, as the Raft entry `index`.
+    pub fn apply_stored(&mut self, index: RaftIndex, bytes: &[u8]) -> Result<(), UnappliedEntry> {
+        self.applied = index;
+        self.apply_decoded(index, bytes.to_vec(), decode_record(bytes))?;
+        Ok(())
     }
 
     /// Applies a committed entry like `apply`, but takes the audit record from `decoded` if its
@@ -218,20 +206,26 @@ impl State {
             return Ok(None);
         };
 
-        let record = match decoded(&bytes) {
-            Some(record) => Ok(record),
-            None => from_canonical_bytes::<AuditRecord>(&bytes),
-        };
-        let version = match &record {
-            Ok(record) => record.version,
-            Err(_) => version_of(&bytes),
-        };
-        if version > RECORD_VERSION {
-            return Err(UnappliedEntry::UnsupportedVersion(index, version));
-        }
+        let record = decoded(&bytes).map_or_else(|| decode_new_record(&bytes), Ok);
+        self.apply_decoded(index, bytes, record).map(Some)
+    }
 
-        let record = record.map_err(|error| UnappliedEntry::Unreadable(index, error))?;
-        self.record_version = self.record_version.max(version);
+    fn apply_decoded(
+        &mut self,
+        index: RaftIndex,
+        bytes: Vec<u8>,
+        record: Result<AuditRecord, UnreadableRecord>,
+    ) -> Result<(CommittedRecord, Option<ImpossibleTransition>), UnappliedEntry> {
+        let record = match record {
+            Ok(record) => record,
+            Err(UnreadableRecord::NewerVersion(version)) => {
+                return Err(UnappliedEntry::UnsupportedVersion(index, version));
+            }
+            Err(UnreadableRecord::Malformed(error)) => {
+                return Err(UnappliedEntry::Unreadable(index, error));
+            }
+        };
+        self.record_version = self.record_version.max(record.version);
         self.head = self.head.extend(&bytes);
 
         // Log time never goes back.
@@ -250,7 +244,7 @@ impl State {
             bytes,
             record,
         };
-        Ok(Some((committed, impossible)))
+        Ok((committed, impossible))
     }
 
     /// Returns a function that decodes the audit record which this entry completes, if the record
@@ -268,52 +262,7 @@ impl State {
         let mut chunks = self.partial_record.clone();
         let last = entry.to_vec();
         // Errors are reported when the entry is applied.
-        Some(move || from_canonical_bytes(&chunks.push_entry(&last).ok()??).ok())
-    }
-
-    /// Encodes the state. An error is a bug: the state contains a value without a canonical form.
-    pub fn encode_snapshot(&self) -> Result<Vec<u8>, CanonicalError> {
-        let partial_record = self
-            .partial_record
-            .to_entries()
-            .iter()
-            .map(hex::encode)
-            .collect();
-        to_canonical_bytes(&StateSnapshot {
-            format: Some(RECORD_VERSION),
-            state: self.clone(),
-            partial_record,
-        })
-    }
-
-    /// Decodes a state from the bytes of [`State::encode_snapshot`].
-    ///
-    /// During an upgrade, a newer version of Tanist may have written it. Its unknown fields are
-    /// left out. This node then decides as it would with a state of its own.
-    pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
-        let snapshot: StateSnapshot =
-            serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
-        let mut state = snapshot.state;
-        if state.record_version > RECORD_VERSION {
-            return Err(SnapshotError(format!(
-                "it contains audit records of version {}",
-                state.record_version
-            )));
-        }
-
-        if snapshot.format.is_none() {
-            state.put_moved_replicas_at_risk();
-        }
-
-        for entry in snapshot.partial_record {
-            let entry = hex::decode(entry).map_err(|error| SnapshotError(error.to_string()))?;
-            state
-                .partial_record
-                .push_entry(&entry)
-                .map_err(|error| SnapshotError(error.to_string()))?;
-        }
-
-        Ok(state)
+        Some(move || decode_new_record(&chunks.push_entry(&last).ok()??).ok())
     }
 
     /// Returns the pauses and the status of each broker, which limit decisions.
@@ -490,7 +439,8 @@ impl State {
             Body::TrioRecovered { by, .. } => self.apply_recovery(record, by),
             Body::WriteOutage(outage) => self.note_write_outage(record, outage),
             Body::TrioLeaderElected => self.trio_leader_elected_at = record.at,
-            Body::LeadershipTransferred { .. }
+            Body::Unwatched { .. }
+            | Body::LeadershipTransferred { .. }
             | Body::IntentExtended { .. }
             | Body::FailedOverTogether(_) => {}
         }
@@ -512,7 +462,10 @@ impl State {
     fn note_next_failure(&mut self, record: &AuditRecord, finding: &Finding) {
         if let Some(id) = record.incident.filter(|id| self.broker_of(*id).is_some()) {
             self.update_incident(Some(id), |incident| {
-                *incident = Incident::new(record, finding, incident.alert);
+                *incident = Incident {
+                    loss: std::mem::take(&mut incident.loss),
+                    ..Incident::new(record, finding, incident.alert)
+                };
             });
             self.begin_outage(id, finding, record.at);
         }
@@ -717,7 +670,9 @@ impl State {
                 self.end_plan(broker, plan, outcome);
             }
             if plan.isolated_broker().is_none() {
-                self.update_incident(Some(id), |incident| incident.note_outcome(plan, outcome));
+                self.update_incident(Some(id), |incident| {
+                    incident.note_outcome(plan, outcome, id == intent.incident, at);
+                });
             }
         }
     }
@@ -818,14 +773,4 @@ pub(super) fn new_maintenance(
         until: at.plus(lasts),
         until_wall_ms,
     }
-}
-
-/// Reads only the format version of an audit record, which works even if this build cannot decode
-/// the rest. Returns 0 if the record has no version.
-fn version_of(record: &[u8]) -> u16 {
-    #[derive(Deserialize)]
-    struct Versioned {
-        version: u16,
-    }
-    serde_json::from_slice(record).map_or(0, |Versioned { version }| version)
 }

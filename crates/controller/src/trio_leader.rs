@@ -30,7 +30,7 @@ use super::failover::review::request_due_reviews;
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::uncommitted_records;
 use super::planning::{NewPlan, RequestSender, own_request};
-use super::records::{IncidentRef, RecordWriter};
+use super::records::{IncidentRef, RecordWriter, batch_version};
 use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
 use super::state::{Intent, State};
@@ -43,10 +43,10 @@ use tanist_model::answer::incident::Takeovers;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::audit::cost::time_until_shown;
-use tanist_model::audit::record::{AuditRecord, Body, Withdrawal};
+use tanist_model::audit::record::{AuditRecord, Body, OLDEST_RECORD_VERSION, Withdrawal};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Term};
-use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::decision::{DecidedAction, Decision};
 use tanist_model::failover::observation::ProbeRequest;
@@ -130,13 +130,14 @@ impl TrioLeader {
     /// Sets up a node that has just been elected as the trio leader. It records the election, and
     /// begins to read back from Kafka what became of plans that earlier trio leaders left open.
     ///
-    /// If `all_nodes_were_down`, the plans and changes that wait for an approval are withdrawn.
+    /// `leaderless_for` is `None` if this node has known no trio leader since its start. All nodes
+    /// were down then, so the plans and changes that wait for an approval are withdrawn.
     /// `unrecorded` is how long the previous trio leader stayed in its role after its last audit
     /// record. That time is added to the write outages that are still open.
     pub(super) fn new(
         context: &mut StepContext<'_>,
         term: Term,
-        all_nodes_were_down: bool,
+        leaderless_for: Option<Duration>,
         unrecorded: Duration,
     ) -> Self {
         let now = context.now.at;
@@ -162,6 +163,18 @@ impl TrioLeader {
         };
 
         context.observations.tracker.renew_traffic_probes();
+
+        // An ordinary election hides no failure, because the nodes keep observing. Format 1 lacks
+        // this record, and a trio without any record has missed nothing.
+        if leaderless_for.is_none_or(|time| time >= context.options.policy.detect.timeout)
+            && batch_version(context) > OLDEST_RECORD_VERSION
+            && state.head != ChainHead::GENESIS
+        {
+            let lasted = leaderless_for.map(truncate_to_ms);
+            leader
+                .records
+                .write(IncidentRef::None, Body::Unwatched { lasted });
+        }
         leader
             .records
             .write(IncidentRef::None, Body::TrioLeaderElected);
@@ -172,7 +185,7 @@ impl TrioLeader {
                 .write(IncidentRef::None, Body::PolicyChanged { settings });
         }
 
-        if all_nodes_were_down {
+        if leaderless_for.is_none() {
             for (plan, pending) in &state.pending_approvals {
                 let body = Body::Withdrawn {
                     plan: *plan,
@@ -274,6 +287,7 @@ impl TrioLeader {
             }
             Body::Outcome(outcome) => {
                 self.record_failed_change(context.state, record);
+                self.alerts.note_end_of_plan(context.now.at);
                 if let Some(ended) = self
                     .execution
                     .take_if(|execution| execution.digest == outcome.plan)
@@ -455,12 +469,12 @@ impl TrioLeader {
             && let Some(intent) = context.state.intents.get(&outcome.plan)
         {
             let takeovers = self.takeovers.entry(incident).or_default();
-            takeovers.note_own_plan(broker, &intent.plan, &outcome);
+            takeovers.note_plan(broker, &intent.plan, &outcome);
 
             for (id, _) in &notes {
                 if let Some(other) = context.state.broker_of(*id) {
                     let takeovers = self.takeovers.entry(*id).or_default();
-                    takeovers.note_other_plan(other, &intent.plan, &outcome);
+                    takeovers.note_plan(other, &intent.plan, &outcome);
                 }
             }
         }

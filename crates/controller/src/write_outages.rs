@@ -26,6 +26,9 @@ use tanist_model::failover::snapshot::{MissingData, Snapshot};
 /// The regular metadata readings show a change in the cluster within this time.
 const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 
+/// Within this time, the metadata log shows whether an unreachable broker has only lost its clients.
+const DIAGNOSED_WITHIN: Duration = Duration::from_secs(2);
+
 /// The most sightings (saved views of the cluster) that wait to be evaluated while a plan runs.
 /// Each keeps its metadata in memory, so a plan that hangs must not let them pile up.
 const DEFERRED_MAX: usize = 8;
@@ -111,12 +114,17 @@ impl OutageAccounts {
         let now = context.now.at;
         let state = context.state;
         let has_plan = !state.intents.is_empty() || records.has_queued_intent();
-        if !has_plan || self.deferred.len() > DEFERRED_MAX {
-            for sighting in std::mem::take(&mut self.deferred) {
+        let awaits_diagnosis = self.deferred.iter().any(|sighting| {
+            now.since(sighting.at) < DIAGNOSED_WITHIN && sighting.awaits_diagnosis(state)
+        });
+        let must_wait = has_plan || awaits_diagnosis;
+        if !must_wait || self.deferred.len() > DEFERRED_MAX {
+            for mut sighting in std::mem::take(&mut self.deferred) {
+                sighting.apply_diagnoses(state);
                 self.judge(&sighting, state);
             }
         }
-        if has_plan {
+        if must_wait {
             return;
         }
 

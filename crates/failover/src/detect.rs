@@ -50,6 +50,8 @@ struct BrokerEvidence {
     /// Whether a majority of the nodes has seen the broker still active in Kafka's metadata seconds
     /// after it became unreachable. A controlled shutdown would have fenced it first.
     failed_while_active: bool,
+    /// Whether a node that reports now has seen the broker stop.
+    has_witness: bool,
     /// Whether Kafka unfenced the broker some seconds ago, and it has not responded since.
     is_just_unfenced: bool,
     /// The gray failure that a majority of the nodes sees, and for how long. In a gray failure, the
@@ -498,6 +500,15 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
         || votes.unreachable_for >= INCONCLUSIVE_AFTER;
     let catch_up = votes::catch_up(broker, snapshot, policy);
 
+    // A node that has started after the broker stopped knows nothing about how it stopped.
+    let witnesses: Vec<_> = votes::broker_observations(broker, snapshot, policy)
+        .filter(|seen| seen.silent_for.is_some() || seen.failed_while_active)
+        .collect();
+    let failed_while_active = witnesses
+        .iter()
+        .filter(|seen| seen.failed_while_active)
+        .count();
+
     BrokerEvidence {
         is_metadata_recent,
         is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
@@ -516,9 +527,8 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
         is_just_unfenced: snapshot.just_unfenced.contains(&broker),
         gray_failure: votes::gray_failure(broker, snapshot, policy),
         was_catching_up: votes::majority_sees(broker, snapshot, policy, |seen| seen.is_catching_up),
-        failed_while_active: votes::majority_sees(broker, snapshot, policy, |seen| {
-            seen.failed_while_active
-        }),
+        failed_while_active: 2 * failed_while_active > witnesses.len(),
+        has_witness: !witnesses.is_empty(),
         votes,
     }
 }
@@ -537,6 +547,14 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
         .filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown)
         .find(|rule| (rule.matches)(evidence))
         .map(|rule| rule.kind);
+
+    // After Kafka has fenced it, a broker that has crashed looks like one that was shut down. If no
+    // node has seen it stop, the finding says only what is known.
+    let is_undiagnosed = outage.is_none_or(|outage| outage.cause == FindingKind::LeaderUnreachable);
+    if is_undiagnosed && !evidence.has_witness && is_shut_down(evidence) && !is_recovering(evidence)
+    {
+        return Some(FindingKind::LeaderUnreachable);
+    }
     let Some(outage) = outage else {
         return found;
     };

@@ -12,6 +12,7 @@
 mod engine;
 mod error;
 mod export;
+mod export_file;
 mod folder;
 mod history;
 mod keys;
@@ -22,6 +23,8 @@ mod service;
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -30,6 +33,8 @@ use tokio::time::timeout;
 
 pub use error::{AuditError, OpenError};
 pub use export::{ChainPart, Export};
+pub use export_file::{ExportFile, ExportFileError};
+pub use folder::DiskUsage;
 pub use layout::IndexKeys;
 pub use offline::{export_folder, verify_folder};
 pub use query::{AuditQuery, PageLimit, RecordFilter, RecordsPage, SortOrder};
@@ -131,19 +136,58 @@ impl fmt::Display for OpenedStore {
 pub struct AuditStore {
     jobs: mpsc::Sender<Job>,
     options: AuditOptions,
+    records_read: Arc<AtomicU64>,
 }
 
 impl AuditStore {
     /// Starts the thread of the store. Call [`Self::reopen`] next.
     pub fn new(options: AuditOptions) -> Self {
+        let service = Service::new(options.dir.clone(), options.identity.clone());
+        Self::start(service, options)
+    }
+
+    /// Starts a thread that answers queries from an export. It cannot append or verify records.
+    pub fn of_export(export: ExportFile, identity: Identity, respond_within: Duration) -> Self {
+        let service = Service::new(PathBuf::new(), identity.clone()).with_export(export);
+        let options = AuditOptions {
+            dir: PathBuf::new(),
+            identity,
+            respond_within,
+        };
+        Self::start(service, options)
+    }
+
+    fn start(service: Service, options: AuditOptions) -> Self {
         let (jobs, receiver) = mpsc::channel(JOBS_MAX);
-        let dir = options.dir.clone();
-        let identity = options.identity.clone();
         // If the thread cannot start, it drops the receiver, and every request returns `Stopped`.
         let _ = thread::Builder::new()
             .name("audit-store".to_owned())
-            .spawn(move || service::run(Service::new(dir, identity), receiver));
-        Self { jobs, options }
+            .spawn(move || service::run(service, receiver));
+        Self {
+            jobs,
+            options,
+            records_read: Arc::default(),
+        }
+    }
+
+    /// Returns a handle that adds the records of each page that it reads to `records_read`.
+    pub fn counting(self, records_read: Arc<AtomicU64>) -> Self {
+        Self {
+            records_read,
+            ..self
+        }
+    }
+
+    fn count(&self, links: &[ChainedRecord]) {
+        let records = u64::try_from(links.len()).unwrap_or_default();
+        self.records_read.fetch_add(records, Ordering::Relaxed);
+    }
+
+    /// Returns `None` if the disk or the store does not respond.
+    pub async fn disk_usage(&self) -> Option<DiskUsage> {
+        self.call(|service| Ok(service.disk_usage().ok()))
+            .await
+            .ok()?
     }
 
     /// Starts the thread of the store and opens the store.
@@ -158,14 +202,14 @@ impl AuditStore {
 
     /// Returns the last record in the store, even if it is not synced yet.
     pub async fn head(&self) -> Result<ChainHead, AuditError> {
-        self.call(|service| service.with(|history| Ok(history.head())))
+        self.call(|service| service.read(|records| Ok(records.head())))
             .await
     }
 
     /// Appends records in order and returns the new head. Skips records that are already stored, so
     /// a request can be repeated.
     ///
-    /// If a record is refused, the records before it may have been appended.
+    /// If a record is refused, none is appended.
     pub async fn append(&self, records: Vec<NewRecord>) -> Result<ChainHead, AuditError> {
         self.call(move |service| service.append(&records)).await
     }
@@ -178,14 +222,15 @@ impl AuditStore {
 
     /// Reads one record. Returns `None` if the store does not have it.
     pub async fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, AuditError> {
-        self.call(move |service| service.with(|history| history.get(index)))
+        self.call(move |service| service.read(|records| records.get(index)))
             .await
     }
 
     /// Returns one page of the records that match a query.
     pub async fn find(&self, query: AuditQuery) -> Result<RecordsPage, AuditError> {
-        self.call(move |service| service.with(|history| history.find(&query)))
+        self.call(move |service| service.read(|records| records.find(&query)))
             .await
+            .inspect(|page| self.count(&page.links))
     }
 
     /// Returns the node that owns the store.
@@ -204,11 +249,12 @@ impl AuditStore {
     pub async fn part(&self, from: RecordIndex, limit: PageLimit) -> Result<ChainPart, AuditError> {
         self.call(move |service| service.with(|history| ChainPart::read(history, from, limit)))
             .await
+            .inspect(|part| self.count(&part.links))
     }
 
     /// Returns the ranges that are not stored, oldest first. Queries pass over them.
     pub async fn gaps(&self) -> Result<Vec<AuditGap>, AuditError> {
-        self.call(|service| service.with(|history| Ok(history.gaps().to_vec())))
+        self.call(|service| service.read(|records| Ok(records.gaps().to_vec())))
             .await
     }
 

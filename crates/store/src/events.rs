@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use tanist_model::answer::event::ClusterEvent;
+use tanist_model::audit::record::format_12;
 use tanist_monitor::events::ClusterState;
 
 /// A new file begins when the current one reaches the total size limit divided by this number.
@@ -122,7 +123,10 @@ impl EventFiles {
 
     /// Returns the last saved state and its time, if there is one that this version can read.
     pub fn last_state(&self) -> Option<(u64, ClusterState)> {
-        serde_json::from_slice(&std::fs::read(self.dir.join(STATE_FILE)).ok()?).ok()
+        let bytes = std::fs::read(self.dir.join(STATE_FILE)).ok()?;
+        let (wall_ms, mut state) = serde_json::from_slice(&bytes).ok()?;
+        format_12::rewrite_cluster_state(&mut state);
+        Some((wall_ms, serde_json::from_value(state).ok()?))
     }
 
     /// Returns all files, the oldest first.

@@ -27,7 +27,7 @@ pub use answer::risks::{largest_topics, listed_risk_text, no_risks_text, risk_te
 pub use answer::{answer, answer_text, choice_label, model_turn, other_commands, role_source};
 pub use audit::cost::{kafka_alone_text, outage_text, write_outage_text, writes_text};
 pub use audit::first_answers::FirstAnswers;
-pub use audit::history::{missing_audit_records, record_log_line, unknown_period};
+pub use audit::history::{missing_audit_records, record_log_line, unknown_period, unwatched_text};
 pub use audit::incident::{
     IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown,
     incident_story, record_texts, response_text, totals,

@@ -12,7 +12,7 @@ use tanist_consensus::{Input, Output, Peer, RaftProposal};
 use tanist_controller::Controller;
 use tanist_controller::event::{Effect, Event, NodeRole, PeerMessage};
 use tanist_controller::requests::router::{Routed, Router};
-use tanist_controller::state::State;
+use tanist_controller::state::decode_state;
 use tanist_controller::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_kafka_operations::timing::PollIntervals;
 use tanist_model::answer::response::OperatorResponse;
@@ -442,7 +442,7 @@ impl Process {
     }
 
     fn install_snapshot(&mut self, context: &mut ProcessContext<'_>, state: &[u8]) {
-        match State::decode_snapshot(state) {
+        match decode_state(state) {
             Ok(state) => {
                 let effects = self.controller.install_state(state);
                 self.apply_effects(context, effects);

@@ -276,6 +276,7 @@ fn record_text(
         Body::Restart { event, by, .. } => ("restart", restart_record(event, by).plain()),
         Body::Initialized { .. }
         | Body::TrioLeaderElected
+        | Body::Unwatched { .. }
         | Body::PolicyChanged { .. }
         | Body::RequestsRefused { .. }
         | Body::NodeSettingsChanged { .. }

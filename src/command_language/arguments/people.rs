@@ -30,6 +30,9 @@ pub(super) enum PeopleArguments {
     /// It works on all nodes. An earlier token of the same person is no longer valid.
     Token { name: PersonName },
     /// Revoke the token of somebody at once
+    ///
+    /// This also frees the name from its account at the identity provider. The next account that
+    /// signs in with this name gets it.
     Revoke { name: PersonName },
 }
 

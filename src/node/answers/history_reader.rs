@@ -22,13 +22,12 @@ use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::verification::MissingAuditRecords;
 use tanist_model::audit::export::ExportHeader;
-use tanist_model::audit::record::Body;
-use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::audit::record::{Body, decode_record};
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{ClusterId, NodeId, RecordIndex};
 use tanist_model::basics::moment::Period;
+use tanist_model::basics::time::millis;
 use tanist_model::kafka::metadata::ClusterMetadata;
-use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 use tanist_store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
 
@@ -39,6 +38,7 @@ const RECENT_RECORDS_MAX: usize = 500;
 /// Size of one page of an export, in bytes.
 const EXPORT_PAGE_BYTES_MAX: usize = 512 << 10;
 
+#[derive(Clone)]
 pub(crate) struct HistoryReader {
     pub(crate) me: NodeId,
     /// The other nodes.
@@ -86,7 +86,7 @@ impl HistoryReader {
         }
     }
 
-    /// Answers requests about the audit log. Returns `None` for all other requests.
+    /// Answers requests about the audit log. Refuses all other requests.
     ///
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
     pub(crate) async fn answer(
@@ -94,8 +94,22 @@ impl HistoryReader {
         body: &RequestBody,
         metadata: Option<&ClusterMetadata>,
         session_timeout: Duration,
-    ) -> Option<OperatorResponse> {
+        now_ms: u64,
+    ) -> OperatorResponse {
         let answered = match body {
+            RequestBody::AuditList(search) => {
+                let list = self.search(search, now_ms).await;
+                list.map(|list| OperatorResponse::Records(Box::new(list)))
+            }
+            RequestBody::Incidents {
+                since,
+                until,
+                limit,
+            } => {
+                let period = Period::between(Some(*since), *until, now_ms);
+                self.incidents(period, *limit, now_ms, session_timeout)
+                    .await
+            }
             RequestBody::AuditShow { index } => self.show(*index).await,
             RequestBody::AuditVerify { head } => self.verify(*head).await,
             RequestBody::AuditExport { from, with_header } => {
@@ -103,17 +117,10 @@ impl HistoryReader {
             }
             RequestBody::Why { question } => self.why(question, metadata, session_timeout).await,
             RequestBody::Replay(question) => self.replay(question).await,
-            _ => return None,
+            _ => Ok(OperatorResponse::unanswered(body)),
         };
 
-        Some(answered.unwrap_or_else(history_unavailable))
-    }
-
-    pub(crate) async fn list(&self, search: &AuditSearch, now_ms: u64) -> OperatorResponse {
-        match self.search(search, now_ms).await {
-            Ok(list) => OperatorResponse::Records(Box::new(list)),
-            Err(error) => history_unavailable(error),
-        }
+        answered.unwrap_or_else(history_unavailable)
     }
 
     /// Adds to an answer which audit records are missing on this node, so that people know that the
@@ -285,21 +292,77 @@ impl HistoryReader {
     /// Returns the last index before each recovery, with the time from that record to the recovery.
     /// The chain has no gap there, but the old trio may have written more records in that time.
     async fn periods_before_recoveries(&self) -> Result<Vec<(RecordIndex, Period)>, AuditError> {
-        let query = AuditQuery::oldest_first(RecordFilter::Recoveries);
-        let recoveries: Vec<AuditEntry> = self.entries(query).await?.collect();
-
         let mut periods = Vec::new();
-        for recovery in recoveries {
-            let last = RecordIndex(recovery.index.0.saturating_sub(1));
-            let before = AuditQuery {
-                to: last,
-                ..AuditQuery::newest_first(RecordFilter::All, 1)
-            };
-            let from_ms = self.first_wall_ms(before).await?.unwrap_or(0);
-            let to_ms = Some(recovery.record.wall_ms);
-            periods.push((last, Period { from_ms, to_ms }));
+        for entry in self.all_entries(RecordFilter::BlindTimes).await? {
+            if let Body::TrioRecovered { .. } = entry.record.body {
+                periods.push(self.period_before(&entry).await?);
+            }
         }
         Ok(periods)
+    }
+
+    /// Returns the times without a trio leader that overlap `period`, oldest first. If the start of
+    /// one is not recorded, it begins with the last record before it, and so can have been shorter.
+    /// One that still lasts ends with `period`.
+    async fn unwatched_periods(&self, period: Period) -> Result<Vec<Period>, AuditError> {
+        let mut periods = Vec::new();
+        for entry in self.all_entries(RecordFilter::BlindTimes).await? {
+            let wall_ms = entry.record.wall_ms;
+            let unwatched = match entry.record.body {
+                Body::Unwatched { lasted: None } => self.period_before(&entry).await?.1,
+                Body::Unwatched { lasted: Some(time) } => Period {
+                    from_ms: wall_ms.saturating_sub(millis(time)),
+                    to_ms: Some(wall_ms),
+                },
+                _ => continue,
+            };
+            if unwatched.overlaps(period) {
+                periods.push(unwatched);
+            }
+        }
+
+        let newest = AuditQuery::newest_first(RecordFilter::All, 1);
+        if self.knows_no_trio_leader().await
+            && let Some(from_ms) = self.first_wall_ms(newest).await?
+            && !period.ends_before(from_ms)
+        {
+            periods.push(Period { from_ms, ..period });
+        }
+        Ok(periods)
+    }
+
+    async fn knows_no_trio_leader(&self) -> bool {
+        let Some(consensus) = &self.consensus else {
+            return false;
+        };
+        let status = consensus.status(Duration::from_secs(1)).await;
+        status.is_none_or(|status| status.peer.leadership.leader.is_none())
+    }
+
+    async fn all_entries(&self, filter: RecordFilter) -> Result<Vec<AuditEntry>, AuditError> {
+        let mut query = AuditQuery::oldest_first(filter);
+        let mut entries = Vec::new();
+        loop {
+            let page = self.store.find(query).await?;
+            let next = page.links.last().map(|last| last.head().next_index());
+            entries.extend(page.links.into_iter().filter_map(decode_entry));
+            match next {
+                Some(next) if page.more => query.from = next,
+                _ => return Ok(entries),
+            }
+        }
+    }
+
+    /// Returns the index before a record, with the time from the previous record to this one.
+    async fn period_before(&self, entry: &AuditEntry) -> Result<(RecordIndex, Period), AuditError> {
+        let last = RecordIndex(entry.index.0.saturating_sub(1));
+        let before = AuditQuery {
+            to: last,
+            ..AuditQuery::newest_first(RecordFilter::All, 1)
+        };
+        let from_ms = self.first_wall_ms(before).await?.unwrap_or(0);
+        let to_ms = Some(entry.record.wall_ms);
+        Ok((last, Period { from_ms, to_ms }))
     }
 
     async fn first_wall_ms(&self, query: AuditQuery) -> Result<Option<u64>, AuditError> {
@@ -355,6 +418,7 @@ impl HistoryReader {
                 .map(|line| String::from_utf8_lossy(line).into_owned())
                 .collect(),
             next: has_more.then_some(part.end.next_index()),
+            last: self.store.head().await?.index,
         })
     }
 
@@ -427,7 +491,7 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
 }
 
 fn decode_entry(link: ChainedRecord) -> Option<AuditEntry> {
-    let record = from_canonical_bytes(&link.bytes).ok()?;
+    let record = decode_record(&link.bytes).ok()?;
     Some(AuditEntry {
         topics: BTreeMap::new(),
         index: link.index,

@@ -126,9 +126,10 @@ impl MonitoringPages {
                 .as_ref()
                 .map(|model| model.review_counts())
                 .unwrap_or_default();
-            let stored = handler.history_reader.report.borrow().stored;
+            let audit = handler.history_reader.report.borrow().clone();
             Metrics {
-                stored_record: stored.map(|head| head.index),
+                stored_record: audit.stored.map(|head| head.index),
+                store_bytes: audit.store_bytes,
                 status,
                 cluster,
                 authentication,

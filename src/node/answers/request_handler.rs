@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::history_reader::{HistoryReader, history_unavailable};
+use super::long_reads::LongReads;
 use crate::adapters::language_model::LanguageModel;
 use crate::command_language::assistant::chat_tools;
 use crate::command_language::conversation::add_effects;
@@ -32,7 +33,6 @@ use tanist_model::answer::response::{AnswerFound, NotFound, OperatorResponse, Re
 use tanist_model::answer::status::{PlanSummary, StatusView};
 use tanist_model::basics::ids::IncidentId;
 use tanist_model::basics::input::DigestPrefix;
-use tanist_model::basics::moment::Period;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::failover::observation::ProbeError;
@@ -61,6 +61,9 @@ const DRY_RUN_REVIEW_TIMEOUT: Duration = Duration::from_secs(90);
 const RULE_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 const RULE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The part of a request's time that is left to complete an answer from the audit log.
+const AFTER_AUDIT_LOG: Duration = Duration::from_secs(2);
+
 const CLUSTER_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a restart check waits for metadata that is newer than the request. New metadata then
@@ -71,6 +74,7 @@ const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::
 
 pub(crate) struct RequestHandler {
     pub(crate) history_reader: HistoryReader,
+    pub(crate) long_reads: LongReads,
     pub(crate) questions: mpsc::Sender<PendingRequest>,
     pub(crate) kafka: KafkaAccess,
     pub(crate) monitor: SharedMonitor,
@@ -93,9 +97,13 @@ pub(crate) struct RequestHandler {
 
 impl RequestHandler {
     pub(crate) async fn handle(&self, mut request: OperatorRequest) -> OperatorResponse {
+        let as_sent = request.body.clone();
         request.body.fix_times(self.clock.utc());
         let body = request.body.clone();
-        let answer = match self.find_answer(request).await {
+        let answer = match self.find_answer(request, &as_sent).await {
+            unfinished @ OperatorResponse::Refused(RequestRefusal::StillReading { .. }) => {
+                return unfinished;
+            }
             OperatorResponse::OutcomeUnknown => OperatorResponse::unanswered(&body),
             answer => answer,
         };
@@ -124,22 +132,35 @@ impl RequestHandler {
         }
     }
 
-    async fn find_answer(&self, request: OperatorRequest) -> OperatorResponse {
-        let session_timeout = self
-            .monitor
-            .with(|monitor| monitor.readings().session_timeout());
-        let metadata = self.monitor.with(|monitor| {
-            let current = monitor.readings().metadata.as_ref()?;
-            Some(Arc::clone(&current.metadata))
+    /// Answers from the audit log, however long it is. `as_sent` still has the times of the request
+    /// as a person wrote them, so that it equals the next request of the same command.
+    async fn read_audit_log(&self, body: &RequestBody, as_sent: &RequestBody) -> OperatorResponse {
+        let (session_timeout, metadata) = self.monitor.with(|monitor| {
+            let readings = monitor.readings();
+            let current = readings.metadata.as_ref();
+            let metadata = current.map(|current| Arc::clone(&current.metadata));
+            (readings.session_timeout(), metadata)
         });
-        if let Some(answer) = self
-            .history_reader
-            .answer(&request.body, metadata.as_deref(), session_timeout)
-            .await
-        {
-            return self.with_leaders(&request, answer).await;
-        }
+        let now_ms = self.clock.wall_ms();
 
+        let begin = |records_read| {
+            let body = body.clone();
+            let mut reader = self.history_reader.clone();
+            reader.store = reader.store.counting(records_read);
+            async move {
+                let answer = reader.answer(&body, metadata.as_deref(), session_timeout, now_ms);
+                answer.await
+            }
+        };
+        let within = body.rule().within.saturating_sub(AFTER_AUDIT_LOG);
+        self.long_reads.answer(as_sent, within, begin).await
+    }
+
+    async fn find_answer(
+        &self,
+        request: OperatorRequest,
+        as_sent: &RequestBody,
+    ) -> OperatorResponse {
         match &request.body {
             RequestBody::PlanList => self.plans(&request, None).await,
             RequestBody::PlanShow { digest } => self.plans(&request, Some(digest)).await,
@@ -177,23 +198,12 @@ impl RequestHandler {
                 }
                 None => ModelTurn::Off,
             }),
-            RequestBody::Incidents {
-                since,
-                until,
-                limit,
-            } => {
-                let now_ms = self.clock.wall_ms();
-                let period = Period::between(Some(*since), *until, now_ms);
-                let incidents =
-                    self.history_reader
-                        .incidents(period, *limit, now_ms, session_timeout);
-                incidents.await.unwrap_or_else(history_unavailable)
-            }
-            RequestBody::AuditList(search) => {
-                self.history_reader.list(search, self.clock.wall_ms()).await
-            }
             RequestBody::ConsumerGroups { incident } => {
                 self.consumer_groups(&request, *incident).await
+            }
+            body if body.rule().answered_by == AnsweredBy::AuditLog => {
+                let answer = self.read_audit_log(body, as_sent).await;
+                self.with_leaders(&request, answer).await
             }
             RequestBody::Events(filter) => {
                 list_events(&self.events, filter.clone(), self.clock.wall_ms()).await

@@ -21,8 +21,7 @@ use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::{HistoryChunk, HistoryRequest};
 use tanist_controller::event::{AuditReport, CommittedRecord};
 use tanist_model::audit::gap::AuditGap;
-use tanist_model::audit::record::AuditRecord;
-use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::audit::record::{AuditRecord, decode_new_record};
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{NodeId, RaftIndex, RecordIndex};
 use tanist_store::audit::{
@@ -427,7 +426,7 @@ impl History {
         let mut batch = Vec::new();
         let mut head = self.head;
         for bytes in chunk.records {
-            let Ok(record) = from_canonical_bytes::<AuditRecord>(&bytes) else {
+            let Ok(record) = decode_new_record(&bytes) else {
                 return tracing::warn!(
                     "{from} sent an invalid record; requesting it from another node"
                 );

@@ -227,6 +227,7 @@ fn metrics(silence: Duration) -> Metrics {
         kafka_requests: [("ListOffsets".to_owned(), 12)].into(),
         kafka_response_bytes: [("ListOffsets".to_owned(), 3400)].into(),
         stored_record: Some(tanist_model::basics::ids::RecordIndex(12)),
+        store_bytes: Some(524_288),
         reviews: vec![("approved", 2), ("doubted", 1), ("failed", 0)],
         topics: monitor.topic_metrics(),
         groups: None,
@@ -313,6 +314,7 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_raft_term 0
         tanist_log_lines_dropped_total 5
         tanist_audit_stored_record 12
+        tanist_audit_store_bytes 524288
         tanist_llm_reviews_total{outcome="approved"} 2
         tanist_llm_reviews_total{outcome="doubted"} 1
         tanist_llm_reviews_total{outcome="failed"} 0

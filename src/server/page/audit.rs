@@ -266,7 +266,7 @@ async fn read_on(
         })
         .await
     {
-        OperatorResponse::ExportPage { lines, next } => {
+        OperatorResponse::ExportPage { lines, next, .. } => {
             let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
             Ok((Bytes::from(text), next.filter(|next| from < *next)))
         }

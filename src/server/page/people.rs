@@ -86,8 +86,9 @@ fn row(person: &Person, known: &PersonView, may_change: bool) -> Markup {
                 @if may_change {
                     (button(TOKEN, if known.has_token { "Replace" } else { "Create" })) " "
                 }
-                @if may_change && known.has_token { (button(REVOKE, "Revoke")) }
+                @if may_change && (known.has_token || known.has_account) { (button(REVOKE, "Revoke")) }
                 @if !may_change { (if known.has_token { "yes" } else { "no" }) }
+                @if known.has_account { " (bound to a sign-in account)" }
             } }
         }
     }

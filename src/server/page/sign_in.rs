@@ -4,26 +4,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, Extension, State};
 use axum::http::header::{HOST, SET_COOKIE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
-use super::site::{PageError, parameter};
+use super::site::{Answer, PageError, parameter};
 use super::{forms, frame};
+use crate::command_language::people::account_request;
+use crate::command_language::respondent::request_id;
 use crate::server::access::{
-    Access, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie,
+    Access, Account, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie,
     session_cookie,
 };
 use crate::server::http::Client;
+use crate::server::people::People;
 use tanist_model::basics::ids::Person;
-use tanist_model::operator::access::{LoginKind, RefusalCause};
+use tanist_model::operator::access::{Login, LoginKind, RefusalCause};
+use tanist_model::operator::request::OperatorRequest;
 use tanist_model::settings::people::UserRole;
 
 /// Keeps the secrets of a sign-in while the person is at the identity provider.
 const SECRETS_COOKIE: &str = "tanist-sign-in";
 const SECRETS_KEPT_FOR: Duration = Duration::from_secs(600);
+
+/// How long a first sign-in waits for the trio to record the account. It covers an election.
+const BOUND_WITHIN: Duration = Duration::from_secs(5);
 
 /// Slows down programs that guess tokens.
 const WRONG_TOKEN_DELAY: Duration = Duration::from_secs(1);
@@ -123,6 +130,7 @@ pub(super) async fn start(
 /// Finishes a sign-in when the identity provider sends the person back to this node.
 pub(super) async fn finish(
     State(access): State<Arc<Access>>,
+    answer: Option<Extension<Answer>>,
     ConnectInfo(client): ConnectInfo<Client>,
     uri: Uri,
     headers: HeaderMap,
@@ -134,7 +142,7 @@ pub(super) async fn finish(
         nonce: kept("nonce"),
         verifier: kept("verifier"),
     };
-    let Some(provider) = &access.provider else {
+    let (Some(provider), Some(Extension(answer))) = (&access.provider, answer) else {
         return PageError::NotFound.into_response();
     };
 
@@ -159,11 +167,11 @@ pub(super) async fn finish(
         }
     };
 
-    let person = match provider
+    let Account { person, digest } = match provider
         .finish(callback(&client, &headers), code, secrets)
         .await
     {
-        Ok(person) => person,
+        Ok(account) => account,
         Err(error) => {
             refusals.count(None, login, RefusalCause::NotConfirmed);
             return provider_problem(&format!("{error:#}"));
@@ -183,6 +191,27 @@ pub(super) async fn finish(
         return frame::problem(StatusCode::FORBIDDEN, &why);
     }
 
+    match bind(&access.people, &answer, &person, &digest, &login).await {
+        Some(bound) if bound == digest => {}
+        Some(_) => {
+            // The name is not proven, so the audit log does not get it.
+            refusals.count(None, login, RefusalCause::NotConfirmed);
+            tracing::warn!(%person, "another account has tried to sign in with this name");
+            let why = format!(
+                "You are not signed in.\n\
+                 The name {person} belongs to another account. If you have a new account, ask an \
+                 admin to free the name with `tanist people revoke`."
+            );
+            return frame::problem(StatusCode::FORBIDDEN, &why);
+        }
+        None => {
+            let why = "You are not signed in.\n\
+                 Tanist must record your account at your first sign-in, and could not. Try again \
+                 when the trio has a leader and all nodes are upgraded, or sign in with a token.";
+            return frame::problem(StatusCode::SERVICE_UNAVAILABLE, why);
+        }
+    }
+
     tracing::info!(%person, "signed in at the identity provider");
     let next = Some(kept("next"))
         .filter(|next| is_own_page(next))
@@ -194,6 +223,33 @@ pub(super) async fn finish(
         &client,
         &next,
     )
+}
+
+/// Binds a name to the account with this digest, if it has none. Returns the digest of the name's
+/// account, or `None` if the trio could not record one.
+async fn bind(
+    people: &People,
+    answer: &Answer,
+    person: &Person,
+    digest: &str,
+    login: &Login,
+) -> Option<String> {
+    if people.account_of(person).is_none() {
+        // This is the only change of a setting that needs no admin. Its result shows in the
+        // replicated settings, also if another account has been faster.
+        let request = OperatorRequest {
+            id: request_id(),
+            by: person.clone(),
+            login: Some(Box::new(login.clone())),
+            body: account_request(person.clone(), digest.to_owned()),
+        };
+        let recorded = async {
+            answer(request).await;
+            people.wait_for_account(person).await;
+        };
+        tokio::time::timeout(BOUND_WITHIN, recorded).await.ok()?;
+    }
+    people.account_of(person)
 }
 
 fn begin_session(

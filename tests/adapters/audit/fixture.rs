@@ -60,7 +60,7 @@ pub(crate) fn keys(n: u64) -> IndexKeys {
     let broker = |n: u64| BrokerId(i32::try_from(n % 3).expect("small"));
     IndexKeys {
         incident: (!n.is_multiple_of(5)).then_some(IncidentId(n / 10)),
-        is_recovery: false,
+        ends_blind_time: false,
         brokers: BTreeSet::from([broker(n), broker(n / 2)]),
         partitions: BTreeSet::from([PartitionId {
             topic: TopicId([1; 16]),

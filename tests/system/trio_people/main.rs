@@ -19,6 +19,7 @@ mod house_rules;
 mod jobs;
 mod logs;
 mod minority;
+mod missed_failures;
 #[path = "../../common/missing.rs"]
 mod missing;
 #[path = "../../adapters/language_model/mock.rs"]

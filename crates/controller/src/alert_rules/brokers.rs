@@ -362,6 +362,7 @@ fn failed_broker<'a>(
         deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
         failback: failback(id, broker, situation),
         takeovers: situation.takeovers.and_then(|all| all.get(&id)),
+        loss: &incident.loss,
         awaits_proof: awaits_proof && unreplicated_records.is_none(),
         follower_to_blame: match kind {
             FindingKind::WritesStuck => situation.readings.follower_to_blame(broker),
@@ -804,6 +805,15 @@ fn outage_levels(
     } = situation;
     let is_planned = brokers.iter().all(was_shut_down);
     let mut levels = partition_levels(brokers, partitions, situation);
+
+    // People hear of each failover, also if its broker is back at once.
+    let has_just_failed_over = incidents
+        .iter()
+        .filter_map(|(_, incident)| incident.failover_sent_at)
+        .any(|at| snapshot.taken_at.since(at) < REPORTED_AFTER);
+    if has_just_failed_over {
+        levels.push((AlertLevel::Information, Duration::ZERO));
+    }
 
     let is_any_down = brokers
         .iter()

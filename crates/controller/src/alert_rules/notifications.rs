@@ -142,11 +142,9 @@ fn stands_in_for(context: &StepContext<'_>, sender: NodeId) -> bool {
 /// Returns whether a node has receivers of alerts configured, or `None` if its settings are not
 /// known.
 fn has_receivers(context: &StepContext<'_>, node: NodeId) -> Option<bool> {
-    let report = context.observations.reports.get(&node);
-    let settings = report
-        .and_then(|(_, report)| report.unrecorded.as_ref()?.settings.as_ref())
-        .or_else(|| context.state.node_settings.get(&node))?;
-    Some(settings.digests.contains_key(&ComparedSetting::Receivers))
+    let (_, report) = context.observations.reports.get(&node)?;
+    let digests = report.setting_digests.as_ref()?;
+    Some(digests.contains_key(&ComparedSetting::Receivers))
 }
 
 fn has_caught_up(context: &StepContext<'_>, leader: NodeId) -> bool {

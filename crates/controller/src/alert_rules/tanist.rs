@@ -123,7 +123,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         problems.push(AlertProblem::ticket("hidden-topics", text, Duration::ZERO));
     }
 
-    let differences = settings_differences(&snapshot.voters, situation.state);
+    let differences = settings_differences(situation.reports);
     if !differences.is_empty() {
         let text = settings_differ(differences);
         problems.push(AlertProblem::ticket(

@@ -13,6 +13,7 @@ use crate::broker_views::observed_brokers;
 use crate::context::Now;
 use tanist_model::answer::impact::BrokerTrouble;
 use tanist_model::basics::time::{Timestamp, millis};
+use tanist_model::failover::observation::COMMIT_TIME_MAX;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::partition_health::FreshFailures;
@@ -145,6 +146,12 @@ struct AlertTimes {
 impl AlertTracker {
     pub(crate) fn is_check_due(&self, now: Timestamp) -> bool {
         now >= self.check_due_at
+    }
+
+    /// Schedules the next check for the moment when the outage of a plan that has just ended is
+    /// recorded too. Some receivers get only the first version of an alert.
+    pub(crate) fn note_end_of_plan(&mut self, now: Timestamp) {
+        self.check_due_at = now.plus(COMMIT_TIME_MAX);
     }
 
     /// Returns the alerts that are active now. `known` are those that were active before.

@@ -10,7 +10,7 @@ use crate::changes::views::summary;
 use crate::context::StepContext;
 use crate::failover::review::change_brief;
 use crate::planning::{NewPlan, PlanningSubject, RequestSender};
-use crate::records::IncidentRef;
+use crate::records::{IncidentRef, batch_version};
 use crate::state::State;
 use tanist_change_planner::tanist_settings::{MODE, plan_tanist_change};
 use tanist_change_planner::{check_undo, expected_replicas, moved_partitions};
@@ -20,7 +20,7 @@ use tanist_model::answer::advice::AdviceView;
 use tanist_model::answer::change::ChangeView;
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::Body;
+use tanist_model::audit::record::{Body, OLDEST_RECORD_VERSION};
 use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, PartitionId, TopicId};
 use tanist_model::basics::input::Reason;
 use tanist_model::basics::risk::Risk;
@@ -33,6 +33,7 @@ use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::review::{NoReview, Review};
 use tanist_model::kafka::metadata::{ClusterMetadata, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::people::PersonSetting;
 use tanist_review::skipped_review;
 
 /// How many partitions the plans of all open changes may contain together. With more, the
@@ -73,6 +74,22 @@ fn plan_at_once(
         && matches!(request, ChangeRequest::TanistSetting { name, .. } if name == MODE)
     {
         return Some(Err(ChangeRefusal::SingleNode));
+    }
+
+    // A node that reads only format 1 would take an account for a setting that it cannot apply.
+    if let ChangeRequest::TanistSetting {
+        name,
+        value: Some(value),
+        ..
+    } = request
+        && let Some(PersonSetting::Account(_)) = PersonSetting::from_name(name)
+        && batch_version(context) == OLDEST_RECORD_VERSION
+    {
+        return Some(Err(ChangeRefusal::InvalidValue {
+            name: name.clone(),
+            value: value.clone(),
+            allowed: "no account, until all nodes are upgraded".to_owned(),
+        }));
     }
 
     if let ChangeRequest::Promote { brokers } = request {

@@ -112,7 +112,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
 }
 
 fn settings_problems(context: &StepContext<'_>) -> Vec<String> {
-    let mut problems = settings_differences(&context.options.voters, context.state);
+    let mut problems = settings_differences(&context.observations.reports);
     let unknown = unknown_settings(&context.options.policy, &context.state.settings);
     problems.extend(unknown.into_iter().map(unknown_setting));
     problems

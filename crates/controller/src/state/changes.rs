@@ -16,6 +16,7 @@ use tanist_model::failover::outcome::{NotSentReason, Outcome, OutcomeStatus, Ste
 use tanist_model::failover::plan::{Action, Plan};
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 use tanist_model::settings::changeable::ChangedSetting;
+use tanist_model::settings::people::PersonSetting;
 
 use super::State;
 
@@ -384,6 +385,14 @@ impl State {
             return;
         };
         let Some(value) = to else {
+            // Tanist itself revokes tokens after a restore. That must not free the names for other
+            // accounts.
+            if change.by.person().is_some()
+                && let Some(setting) = PersonSetting::from_name(name)
+                && let Some(other) = setting.ends_with_reset()
+            {
+                self.settings.remove(&other);
+            }
             self.settings.remove(name);
             return;
         };

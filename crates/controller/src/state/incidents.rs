@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::State;
 use tanist_failover::timing::PAST_EVENT_SHOWN_FOR;
+use tanist_model::answer::incident::AcksOneLoss;
 use tanist_model::audit::cost::CostMeter;
 use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
@@ -39,6 +40,12 @@ pub struct Incident {
     pub symptoms: Symptoms,
     /// Whether Tanist has moved the leadership to other brokers.
     pub has_failed_over: bool,
+    /// When the last plan of a failover has ended that may have changed Kafka.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_sent_at: Option<LogTime>,
+    /// What the plans of this incident have deleted, also in its earlier failures.
+    #[serde(default)]
+    pub loss: AcksOneLoss,
     /// What the failure has cost clients so far.
     pub cost: CostMeter,
     /// The last plan that has started for this incident, and how it ended. The status is `None`
@@ -98,6 +105,8 @@ impl Incident {
             began_wall_ms: record.wall_ms.saturating_sub(unnoticed_ms),
             symptoms: Symptoms::of(finding),
             has_failed_over: false,
+            failover_sent_at: None,
+            loss: AcksOneLoss::default(),
             cost: CostMeter::default(),
             last_plan: None,
             has_plan_failed: false,
@@ -107,7 +116,23 @@ impl Incident {
         }
     }
 
-    pub(super) fn note_outcome(&mut self, plan: &Plan, outcome: &Outcome) {
+    /// Notes the end of a plan. Unless it `is_own`, it belongs to the incident of another broker that
+    /// has failed at the same time.
+    pub(super) fn note_outcome(
+        &mut self,
+        plan: &Plan,
+        outcome: &Outcome,
+        is_own: bool,
+        at: LogTime,
+    ) {
+        self.loss.note_plan(self.broker, plan, outcome, is_own);
+        if matches!(plan.origin, Origin::Finding { .. })
+            && !outcome.changed_nothing()
+            && !outcome.was_all_left_out()
+        {
+            self.failover_sent_at = Some(at);
+        }
+
         let is_done = outcome.status == OutcomeStatus::Done;
         self.last_plan = Some((outcome.plan, Some(outcome.status)));
         self.has_plan_failed = !is_done && !outcome.was_only_outdated();

@@ -7,7 +7,7 @@ use tanist_model::basics::ids::Person;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::restart::{RestartEvent, RestartStatus, RestartStep, RestartStop};
 
-const REASON: &str = "Tanist was recovered: check roles, tokens and changes before you resume";
+const REASON: &str = "Tanist was recovered: check roles and changes before you resume";
 
 impl State {
     /// Pauses Tanist after a recovery of the trio, withdraws the plans that wait for approval, and

@@ -93,7 +93,7 @@ fn status(world: &mut World) -> StatusView {
 }
 
 #[test]
-fn different_settings_are_recorded_and_reported() {
+fn different_settings_are_reported_without_recording_secrets() {
     let mut world = auto();
     let with_command = NodeSettings {
         digests: [(ComparedSetting::IsolateCommand, Digest([1; 32]))].into(),
@@ -117,7 +117,12 @@ fn different_settings_are_recorded_and_reported() {
     }
     world.commit_for_seconds(2);
     assert!(status(&mut world).problems.is_empty());
-    assert_eq!(world.count("node settings"), 5);
+
+    let digests = world.find(|body| match body {
+        Body::NodeSettingsChanged { settings, .. } => Some(settings.digests.len()),
+        _ => None,
+    });
+    assert_eq!(digests, [0, 0, 0]);
 }
 
 #[test]

@@ -533,10 +533,10 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
     world.live(Duration::from_mins(3));
     assert_eq!(active(&world), [""; 0]);
     let history = history(&world);
+    let at_once = "Information inc-4: b1 is unreachable, and other brokers have taken over";
     assert_eq!(
-        history.first(),
-        Some(&format!("Information inc-4: {down}")),
-        "{history:?}"
+        history[..2],
+        [at_once, &format!("Information inc-4: {down}")]
     );
     assert_eq!(
         history.last().map(String::as_str),

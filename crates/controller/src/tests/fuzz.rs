@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::fixtures::{auto, failing_over, pause};
 use super::world::VICTIM;
 use crate::event::{Event, NodeRole, PauseFile, PeerReport};
-use crate::state::State;
+use crate::state::decode_state;
 use tanist_failover::fixture::{PLAIN, parse};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::response::OperatorResponse;
@@ -79,6 +79,7 @@ fn reports() -> Vec<Value> {
             authentication_problems: AuthenticationProblems::default(),
             pause_file: PauseFile::Absent,
             unrecorded: None,
+            setting_digests: None,
             head: ChainHead::GENESIS,
             policy: Policy::default().digest(),
             history_rebuilt: true,
@@ -187,7 +188,7 @@ fn damaged_request_or_answer_never_panics() {
 
 /// Installs a snapshot, and lets the node lead with it.
 fn lead_with(bytes: &[u8]) {
-    if let Ok(state) = State::decode_snapshot(bytes) {
+    if let Ok(state) = decode_state(bytes) {
         let mut world = auto();
         world.install(state);
         world.event(Event::Role(NodeRole::Leader(Term(9))));

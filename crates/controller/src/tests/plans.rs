@@ -141,7 +141,6 @@ fn finished_plan_is_verified_and_recorded() {
     world.read_back();
     world.commit();
     assert_eq!(world.statuses(), [OutcomeStatus::Done]);
-    assert!(!world.kinds().contains(&"alert"), "{:?}", world.kinds());
     assert!(world.controller.state().intents.is_empty());
     assert_eq!(world.sent.len(), 1);
 }

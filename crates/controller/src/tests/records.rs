@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fixtures::{GONE, auto, failed_over, failing_over, pause, policy, record_of_n2};
 use super::world::{VICTIM, World};
 use crate::event::{Effect, Event, PauseFile};
-use crate::state::State;
+use crate::state::decode_state;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::record::{Body, NodeVersion, RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
@@ -52,8 +52,8 @@ fn state_survives_encoding_and_decoding() {
     );
 
     let bytes = state.encode_snapshot().unwrap();
-    assert_eq!(&State::decode_snapshot(&bytes).unwrap(), state);
-    assert!(State::decode_snapshot(&bytes[1..]).is_err());
+    assert_eq!(&decode_state(&bytes).unwrap(), state);
+    assert!(decode_state(&bytes[1..]).is_err());
 }
 
 #[test]
@@ -103,9 +103,8 @@ fn state_of_another_version_is_read_if_its_records_are_known() {
     let bytes = world.controller.state().encode_snapshot().unwrap();
     let mut document: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
     document["state"]["from_the_future"] = 7.into();
-    let decode = |document: &serde_json::Value| {
-        State::decode_snapshot(&serde_json::to_vec(document).unwrap())
-    };
+    let decode =
+        |document: &serde_json::Value| decode_state(&serde_json::to_vec(document).unwrap());
     assert_eq!(&decode(&document).unwrap(), world.controller.state());
     document["state"]["record_version"] = 999.into();
     assert!(decode(&document).is_err());
@@ -116,7 +115,7 @@ fn state_of_format_1_keeps_its_replicas_at_risk() {
     let world = failed_over(policy(Mode::Auto));
     let state = world.controller.state();
     let at_risk = |document: &serde_json::Value| {
-        let state = State::decode_snapshot(&serde_json::to_vec(document).unwrap()).unwrap();
+        let state = decode_state(&serde_json::to_vec(document).unwrap()).unwrap();
         state.brokers[&VICTIM].repair.replicas_at_risk.clone()
     };
 

@@ -451,7 +451,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S13 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not replicated by then.
         Statements from now:
         S14 The plan was made at least 3 s ago. Its result: done and verified.
-        S15 The partitions take acks=all writes again. Over the whole incident, writes stopped for 265 ms.
+        S15 The partitions take acks=all writes again. Over the whole incident, writes stopped for 300 ms.
         S16 The diagnosis is that b1 has crashed. b1 leads 0 partitions, has 6 replicas, and is in 0 ISRs with other brokers. Pings to the client port of b1: connections refused for n1 and n2 (last response 3.01 s ago); late for n3 (last response 5.25 s ago). b1 no longer fetches Kafka's metadata log.
         S17 The nodes get responses from the 2 other brokers, and see no failure there.
 

@@ -565,6 +565,10 @@ impl World {
                     .unwrap_or_default(),
                 pause_file: self.files.get(&from).copied().unwrap_or_default(),
                 unrecorded: self.unrecorded.get(&from).cloned().map(Box::new),
+                setting_digests: self
+                    .unrecorded
+                    .get(&from)
+                    .and_then(|own| Some(own.settings.as_ref()?.digests.clone())),
                 head: ChainHead::GENESIS,
                 policy: self.controller.policy_digest,
                 history_rebuilt: self.rebuilt.contains(&from),

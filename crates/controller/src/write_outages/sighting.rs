@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::broker_views::{observed_brokers, stalled_for};
 use crate::context::StepContext;
+use crate::state::State;
 use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::answer::impact::{Availability, BrokerTrouble};
 use tanist_model::answer::status::BrokerView;
@@ -169,6 +170,40 @@ impl Sighting {
             && self.troubled == other.troubled
             && self.waits_since == other.waits_since
             && self.incidents == other.incidents
+    }
+
+    /// Returns the brokers that had just become unreachable, each with its diagnosis in `state`.
+    fn undiagnosed<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = (BrokerId, FindingKind)> + 'a {
+        self.troubled
+            .iter()
+            .filter(|broker| {
+                matches!(
+                    self.incidents.get(broker),
+                    Some((_, FindingKind::LeaderUnreachable))
+                )
+            })
+            .filter_map(|broker| Some((*broker, state.outage(*broker)?.cause)))
+    }
+
+    /// Returns whether it is still open if an unreachable broker fetches from other leaders.
+    pub(super) fn awaits_diagnosis(&self, state: &State) -> bool {
+        self.undiagnosed(state)
+            .any(|(_, kind)| kind == FindingKind::LeaderUnreachable)
+    }
+
+    /// Notes which unreachable brokers have turned out to have lost only their clients. They have
+    /// not stalled the partitions that they follow.
+    pub(super) fn apply_diagnoses(&mut self, state: &State) {
+        for (broker, kind) in Vec::from_iter(self.undiagnosed(state)) {
+            if kind == FindingKind::ClientListenerUnreachable
+                && let Some(trouble) = self.failures.troubles.get_mut(&broker)
+            {
+                *trouble = BrokerTrouble::CutOff;
+            }
+        }
     }
 
     /// Returns whether clients still write to a broker that Tanist cannot reach.

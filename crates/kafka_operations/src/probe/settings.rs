@@ -18,6 +18,10 @@ use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 /// taking a partition below it (invariant 8).
 const TOPICS_PER_READING: usize = 250;
 
+/// The most topics that are read in each round because they refuse writes. The next ones follow when
+/// these accept writes again.
+const BLOCKED_TOPICS_MAX: usize = 25;
+
 impl<N: Network> Client<N> {
     /// Reads the settings of new topics at once. After a start, all topics are new.
     ///
@@ -48,11 +52,16 @@ impl<N: Network> Client<N> {
     /// The settings of a topic are also read at once if one of its partitions gets a new leader
     /// epoch. A replication throttle can stop writes at that moment. If Tanist did not know the
     /// throttle, the leader would look cut off from its followers.
+    ///
+    /// A topic that refuses writes for lack of in-sync replicas is read in each round. People end such
+    /// an outage by lowering `min.insync.replicas`, which the metadata does not show.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
         let mut list_due_at = self.network.now();
         let mut settings_due_at = list_due_at;
         let mut listed_for = Arc::<ClusterMetadata>::default();
         let mut settings_read_for = Arc::<ClusterMetadata>::default();
+        let mut blocked_in = Arc::<ClusterMetadata>::default();
+        let mut blocked = BTreeSet::new();
         for offset in 1..=usize::MAX {
             let began = self.network.now();
             if let Some(metadata) = self.known.metadata()
@@ -90,11 +99,19 @@ impl<N: Network> Client<N> {
                     .collect();
                 let moved = moved_topics(&settings_read_for, &metadata);
                 wanted.extend(&moved);
+                if !Arc::ptr_eq(&blocked_in, &metadata) {
+                    blocked = topics_below_min_isr(&metadata);
+                    blocked_in = Arc::clone(&metadata);
+                }
+                wanted.extend(&blocked);
 
                 let now = self.network.now();
                 if wanted.is_empty() {
                     settings_read_for = metadata;
-                } else if self.known.may_ask(broker, settings_due_at, now) || !moved.is_empty() {
+                } else if self.known.may_ask(broker, settings_due_at, now)
+                    || !moved.is_empty()
+                    || !blocked.is_empty()
+                {
                     let error = self.read_topic_settings(broker, wanted).await;
                     if error.is_none_or(ProbeError::is_refusal) {
                         settings_read_for = metadata;
@@ -222,6 +239,21 @@ impl<N: Network> Client<N> {
 
         newly_throttled
     }
+}
+
+/// Returns the first topics that have a partition with a leader, but too few in-sync replicas.
+fn topics_below_min_isr(metadata: &ClusterMetadata) -> BTreeSet<TopicId> {
+    let mut topics = BTreeSet::new();
+    for (id, partition, topic) in metadata.partitions_with_topics() {
+        let min_isr = partition.min_isr(topic).unwrap_or(0);
+        if partition.leader.is_some()
+            && partition.isr.len() < min_isr
+            && topics.len() < BLOCKED_TOPICS_MAX
+        {
+            topics.insert(id.topic);
+        }
+    }
+    topics
 }
 
 /// Returns whether partitions were added or deleted, or whether one of them has other replicas.

@@ -6,6 +6,7 @@ mod leaders;
 mod response;
 mod summary;
 mod takeovers;
+mod totals;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +33,7 @@ use crate::settings::alert_level::AlertLevel;
 pub use leaders::{FailedSuccessor, Leaders, PresentLeaders};
 pub use summary::{IncidentSummary, IndexedRecord, OngoingOutage, Wait, summarize};
 pub use takeovers::{AcksOneLoss, Takeovers};
+pub use totals::{Comparison, Totals};
 
 /// The incidents of a period, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -51,8 +53,15 @@ pub struct IncidentsView {
     pub writes: Option<WriteStop>,
     /// When people were paged, newest first. This includes outages in which no leader failed.
     pub pages: Vec<PageReport>,
-    /// Whether the period has more incidents than one answer can contain.
+    /// Whether the period has more incidents or paging alerts than the answer lists.
     pub has_more: bool,
+    /// The sums over the whole period, like `writes`.
+    pub totals: Totals,
+    /// When the audit log begins, if that is after the start of the period.
+    pub log_begins_wall_ms: Option<u64>,
+    /// The periods in which the trio had no leader, or may have had none. Tanist records no failure
+    /// that begins and ends in such a period.
+    pub unwatched: Vec<Period>,
     /// The periods for which audit records are missing. An incident or a paging alert may have
     /// begun or ended in them unseen.
     #[serde(default)]

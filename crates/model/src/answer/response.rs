@@ -68,6 +68,9 @@ pub enum OperatorResponse {
         lines: Vec<String>,
         /// The first audit record of the next page, if there is one.
         next: Option<RecordIndex>,
+        /// The newest audit record that the node has stored.
+        #[serde(default)]
+        last: RecordIndex,
     },
     Incidents(Box<IncidentsView>),
     Groups(Box<GroupsView>),
@@ -294,6 +297,11 @@ pub enum RequestRefusal {
         newest_supported: u32,
     },
     AuditRebuilding,
+    /// The answer needs more time than one request has. The same request continues the reading.
+    StillReading {
+        /// How many audit records the node has read for it so far.
+        records: u64,
+    },
     /// This node has started without data, and waits until the other nodes admit it to the trio.
     NotAdmitted,
     /// This node has not read Kafka's metadata since its start.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{AuditRecord, Body};
 use super::write_outage::{Unseen, WriteOutage, WriteStop};
 use crate::basics::ids::{BrokerId, NodeId};
-use crate::basics::time::{LogTime, Millis, OptionalMillis, millis};
+use crate::basics::time::{LogTime, Millis, OptionalMillis, millis, truncate_to_ms};
 use crate::failover::decision::{DecidedAction, Decision};
 use crate::failover::finding::{Ballot, Finding};
 use crate::failover::finding_kind::FindingKind;
@@ -41,6 +41,10 @@ pub struct Cost {
     /// Whether the broker left its connections open. Clients that were connected to it then wait
     /// for their own timeouts, which Tanist cannot see.
     pub left_clients_waiting: bool,
+    /// Whether Tanist has elected other leaders for a silent broker, which responded again before
+    /// Kafka would have replaced it.
+    #[serde(default)]
+    pub was_needless: bool,
     /// How long writes stop if Kafka is left alone. `None` if that is not known.
     pub kafka_alone: Option<Outage>,
     /// An estimate of how long writes would have stopped in mode `auto`. Present only if Tanist had
@@ -98,6 +102,9 @@ pub struct CostMeter {
     /// `observe` kept from running.
     planned_at: Option<LogTime>,
     has_acted: bool,
+    /// Whether Tanist has started a plan that elects other leaders.
+    #[serde(default)]
+    has_planned_election: bool,
     returned_at: Option<LogTime>,
 }
 
@@ -119,7 +126,10 @@ impl CostMeter {
             Body::Outcome(outcome) => {
                 self.has_acted |= !outcome.changed_nothing() && !outcome.was_all_left_out()
             }
-            Body::FailedOverTogether(_) => self.has_acted = true,
+            Body::FailedOverTogether(joint) => {
+                self.has_acted = true;
+                self.has_planned_election |= !joint.new_leaders.is_empty();
+            }
             Body::WriteOutage(outage) => self.note_outage(outage, at),
             Body::BrokerChanged { .. } => {
                 self.returned_at.get_or_insert(at);
@@ -180,16 +190,38 @@ impl CostMeter {
             partitions_stalled: self.partitions,
             beyond_help: self.beyond_help,
             left_clients_waiting: self.left_clients_waiting,
+            was_needless: self.has_acted
+                && self.has_planned_election
+                && self.has_only_paused(session_timeout),
             kafka_alone: self.kafka_alone(session_timeout),
             in_mode_auto,
         })
+    }
+
+    /// Returns whether a silent broker responded again before Kafka would have fenced it.
+    fn has_only_paused(&self, session_timeout: Duration) -> bool {
+        let fenced_after = BrokerFailure::Hang.outage_without_tanist(0, session_timeout);
+        let is_silent = matches!(
+            self.kind,
+            Some(FindingKind::BrokerUnresponsive | FindingKind::LeaderUnreachable)
+        );
+
+        is_silent
+            && self.left_clients_waiting
+            && self
+                .returned_at
+                .zip(fenced_after.time())
+                .is_some_and(|(at, fenced_after)| self.time_until(at) < fenced_after)
     }
 
     fn kafka_alone(&self, session_timeout: Duration) -> Option<Outage> {
         if self.beyond_help > 0 {
             return Some(Outage::UntilRepaired);
         }
-        if let (WriteStop::Lasted(time), false) = (self.writes(), self.has_acted) {
+        // If the broker has kept its partitions through a pause, the pause itself was the outage.
+        let has_changed_nothing = !self.has_acted
+            || (!self.has_planned_election && self.has_only_paused(session_timeout));
+        if let (WriteStop::Lasted(time), true) = (self.writes(), has_changed_nothing) {
             return Some(Outage::Measured(time));
         }
 
@@ -259,9 +291,17 @@ impl CostMeter {
 
         // Note when the broker responds again. With Kafka alone, the outage would have ended at
         // that time at the latest.
-        let mut votes = finding.votes.values();
-        if self.has_acted && votes.any(|vote| vote.reachability == Some(Reachability::Recovering)) {
-            self.returned_at.get_or_insert(at);
+        let responding_for = finding
+            .votes
+            .values()
+            .filter(|vote| vote.reachability == Some(Reachability::Recovering))
+            .map(|vote| vote.unchanged_for.saturating_add(vote.age))
+            .max();
+        if let Some(time) = responding_for
+            && self.has_acted
+        {
+            let since = LogTime(at.0.saturating_sub(millis(time)));
+            self.returned_at.get_or_insert(since.max(self.suspected_at));
         }
         if !finding.kind.needs_failover() {
             return;
@@ -269,7 +309,12 @@ impl CostMeter {
 
         self.note_finding(finding, at);
         if self.silence.is_none() {
-            self.silence = Some(silence_before(decision));
+            // Log time begins at zero, and stands still while there is no record. So the failure can
+            // be older than all log time.
+            let before_log = finding
+                .unreachable_for
+                .saturating_sub(Duration::from_millis(at.0));
+            self.silence = Some(silence_before(decision) + truncate_to_ms(before_log));
             let load = decision.snapshot.loads.get(&finding.broker);
             let still_fetches = finding.kind == FindingKind::ClientListenerUnreachable;
             self.may_have_hurt_unseen = decision.snapshot.may_lead_unseen(finding.broker)
@@ -282,6 +327,10 @@ impl CostMeter {
                 partition.leader == Some(finding.broker)
                     && partition.min_isr(topic).is_some_and(|min_isr| min_isr > 1)
             });
+        }
+
+        if let (DecidedAction::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan) {
+            self.has_planned_election |= plan.elections().next().is_some();
         }
 
         match decision.verdict {

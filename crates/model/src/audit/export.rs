@@ -105,6 +105,28 @@ pub fn gap_from_line(line: &[u8]) -> Option<AuditGap> {
 ///
 /// Errors: [`LineError`] if the line does not have the export format.
 pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
+    let (head, bytes) = split_line(line)?;
+    if require_canonical(bytes).is_err() {
+        return Err(LineError("its record is not canonical JSON"));
+    }
+
+    let link = ChainedRecord {
+        index: head.index,
+        bytes: bytes.to_vec(),
+        hash: head.hash,
+    };
+
+    // Leading zeros and upper-case digits parse to the same values, but only one form is allowed.
+    if to_line(&link) == line {
+        Ok(link)
+    } else {
+        Err(LineError("its hash or index is not in the standard form"))
+    }
+}
+
+/// Returns the index, the hash and the bytes of the record in a line. It does not parse the record,
+/// so it is much faster than [`from_line`], and is enough for an export that has been verified.
+pub fn split_line(line: &[u8]) -> Result<(ChainHead, &[u8]), LineError> {
     let rest = line
         .strip_prefix(b"{\"hash\":\"")
         .ok_or(LineError("it does not open with a hash"))?;
@@ -132,22 +154,8 @@ pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
         .strip_prefix(b",\"record\":")
         .ok_or(LineError("it has no record after the index"))?;
     let bytes = rest.strip_suffix(b"}").ok_or(LineError("it is cut off"))?;
-    if require_canonical(bytes).is_err() {
-        return Err(LineError("its record is not canonical JSON"));
-    }
-
-    let link = ChainedRecord {
-        index: RecordIndex(index),
-        bytes: bytes.to_vec(),
-        hash,
-    };
-
-    // Leading zeros and upper-case digits parse to the same values, but only one form is allowed.
-    if to_line(&link) == line {
-        Ok(link)
-    } else {
-        Err(LineError("its hash or index is not in the standard form"))
-    }
+    let index = RecordIndex(index);
+    Ok((ChainHead { index, hash }, bytes))
 }
 
 /// Why a line of an export is not a record.

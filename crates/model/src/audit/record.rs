@@ -1,6 +1,8 @@
 //! Audit records: the entries of the audit log. Tanist answers `why` questions from them alone.
 
+mod decode;
 mod format;
+pub mod format_12;
 mod trio_leader_fitness;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +18,7 @@ use crate::basics::ids::{
     Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term,
 };
 use crate::basics::input::Reason;
-use crate::basics::time::{LogTime, Millis};
+use crate::basics::time::{LogTime, Millis, OptionalMillis};
 use crate::change::restart::RestartEvent;
 use crate::failover::broker_status::Transition;
 use crate::failover::decision::{Decision, Inaction};
@@ -31,6 +33,7 @@ use crate::operator::access::{Login, RefusalBatch};
 use crate::operator::notification::Notification;
 use crate::settings::node::{ComparedSetting, NodeSettings};
 
+pub use decode::{UnreadableRecord, decode_new_record, decode_record};
 pub use format::{NodeVersion, NotInFormat, OLDEST_RECORD_VERSION, RECORD_VERSION, frozen_schema};
 pub use trio_leader_fitness::{ChangesDenied, TrioLeaderFitness, UnfitToLead};
 
@@ -64,6 +67,12 @@ pub enum Body {
         cluster: ClusterId,
     },
     TrioLeaderElected,
+    /// A time without a trio leader has just ended, in which failures can have gone unrecorded.
+    Unwatched {
+        /// `None` if all nodes were down, since some time after the previous record.
+        #[serde(with = "OptionalMillis", rename = "lasted_ms")]
+        lasted: Option<Duration>,
+    },
     /// A node has become a voter, for the first time or with a new data directory.
     MemberJoined {
         node: NodeId,
@@ -292,6 +301,7 @@ impl Body {
         match self {
             Self::Initialized { .. } => "initialized",
             Self::TrioLeaderElected => "trio leader elected",
+            Self::Unwatched { .. } => "unwatched",
             Self::TrioRecovered { .. } => "recovered",
             Self::MemberJoined { .. } => "member joined",
             Self::LeadershipTransferred { .. } => "leadership offered",

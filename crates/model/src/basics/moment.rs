@@ -145,6 +145,15 @@ impl Period {
         !self.ends_before(other.from_ms) && !other.ends_before(self.from_ms)
     }
 
+    /// Returns the part of this period that is in `other`. The two must overlap.
+    #[must_use]
+    pub fn within(self, other: Self) -> Self {
+        Self {
+            from_ms: self.from_ms.max(other.from_ms),
+            to_ms: self.to_ms.into_iter().chain(other.to_ms).min(),
+        }
+    }
+
     /// Returns whether this time is in the period.
     pub fn contains(self, wall_ms: u64) -> bool {
         wall_ms >= self.from_ms && !self.ends_before(wall_ms)

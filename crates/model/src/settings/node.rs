@@ -15,9 +15,11 @@ pub struct NodeSettings {
     pub roles: BTreeMap<Person, UserRole>,
     /// How many more entries `api.roles` has.
     pub unlisted_roles: usize,
-    /// The digest of each [`ComparedSetting`] that is set.
-    pub digests: BTreeMap<ComparedSetting, Digest>,
+    pub digests: SettingDigests,
 }
+
+/// The digest of each [`ComparedSetting`] that is set.
+pub type SettingDigests = BTreeMap<ComparedSetting, Digest>;
 
 /// A setting that the nodes compare with each other, because it must be the same in all their
 /// settings files.
@@ -37,11 +39,21 @@ impl ComparedSetting {
 }
 
 impl NodeSettings {
-    /// Returns the settings that have another value in `other`.
-    pub fn differences(&self, other: &Self) -> Vec<ComparedSetting> {
-        ComparedSetting::ALL
-            .into_iter()
-            .filter(|setting| self.digests.get(setting) != other.digests.get(setting))
-            .collect()
+    /// Returns the part that audit records and answers may contain. The other settings can contain
+    /// a password, and anybody who has their digests could test guesses of it.
+    pub fn without_secrets(&self) -> Self {
+        let mut public = self.clone();
+        public
+            .digests
+            .retain(|setting, _| *setting == ComparedSetting::Roles);
+        public
     }
+}
+
+/// Returns the settings that have different values on two nodes.
+pub fn differences(one: &SettingDigests, other: &SettingDigests) -> Vec<ComparedSetting> {
+    ComparedSetting::ALL
+        .into_iter()
+        .filter(|setting| one.get(setting) != other.get(setting))
+        .collect()
 }

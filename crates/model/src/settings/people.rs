@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::changeable::ChangedSettings;
 use crate::basics::ids::{Actor, Person};
 
 const ROLES: &str = "api.roles.";
 const TOKENS: &str = "api.tokens.";
+const ACCOUNTS: &str = "api.accounts.";
 
 /// How the digest of a token begins. 64 hexadecimal digits follow.
 pub const DIGEST_PREFIX: &str = "sha256:";
@@ -32,6 +34,9 @@ pub enum PersonSetting {
     Role(Person),
     /// `api.tokens.NAME`: the digest of the only token. The token cannot be derived from it.
     Token(Person),
+    /// `api.accounts.NAME`: the digest of the only account at an identity provider that may sign in
+    /// with this name. The first sign-in sets it, and revoking the person's token ends it.
+    Account(Person),
 }
 
 impl PersonSetting {
@@ -40,34 +45,74 @@ impl PersonSetting {
         match self {
             Self::Role(person) => format!("{ROLES}{person}"),
             Self::Token(person) => format!("{TOKENS}{person}"),
+            Self::Account(person) => format!("{ACCOUNTS}{person}"),
         }
     }
 
     /// The inverse of [`Self::name`]. Returns `None` for other settings and for invalid names of
     /// people.
     pub fn from_name(name: &str) -> Option<Self> {
-        let person = |name: &str| is_valid_name(name).then(|| Person(name.to_owned()));
-        let role = name.strip_prefix(ROLES).and_then(person).map(Self::Role);
-        role.or_else(|| name.strip_prefix(TOKENS).and_then(person).map(Self::Token))
+        let person = |prefix: &str| {
+            let name = name.strip_prefix(prefix)?;
+            is_valid_name(name).then(|| Person(name.to_owned()))
+        };
+        person(ROLES)
+            .map(Self::Role)
+            .or_else(|| person(TOKENS).map(Self::Token))
+            .or_else(|| person(ACCOUNTS).map(Self::Account))
+    }
+
+    /// Returns the name of the setting that ends too if a person resets this one.
+    pub fn ends_with_reset(&self) -> Option<String> {
+        match self {
+            Self::Token(person) => Some(Self::Account(person.clone()).name()),
+            Self::Role(_) | Self::Account(_) => None,
+        }
     }
 
     /// Checks a value for this setting. The error says which values are allowed.
     pub fn check(&self, value: &str) -> Result<(), &'static str> {
         let is_valid = match self {
             Self::Role(_) => value.parse::<UserRole>().is_ok(),
-            Self::Token(_) => value.strip_prefix(DIGEST_PREFIX).is_some_and(|digest| {
-                digest.len() == 64
-                    && digest
-                        .bytes()
-                        .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
-            }),
+            Self::Token(_) | Self::Account(_) => {
+                value.strip_prefix(DIGEST_PREFIX).is_some_and(|digest| {
+                    digest.len() == 64
+                        && digest
+                            .bytes()
+                            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+                })
+            }
         };
 
         is_valid.then_some(()).ok_or(match self {
             Self::Role(_) => "none, reader, assistant, operator, approver or admin",
             Self::Token(_) => "the digest of a token, which `tanist people token NAME` creates",
+            Self::Account(_) => "the digest of an account, which its first sign-in sets",
         })
     }
+}
+
+/// Returns the names of the changed settings that let somebody do more than `roles_in_file` allows:
+/// all tokens, and the higher roles. A restore resets them, because it can bring back revoked ones.
+pub fn grants_beyond<'a>(
+    roles_in_file: &BTreeMap<Person, UserRole>,
+    changed: &'a ChangedSettings,
+) -> Vec<&'a String> {
+    let grants = |name: &str, value: &str| match PersonSetting::from_name(name) {
+        Some(PersonSetting::Token(_)) => true,
+        // Even the role `reader` grants something, because people without a role cannot sign in.
+        Some(PersonSetting::Role(person)) => {
+            let in_file = roles_in_file.get(&person).unwrap_or(&UserRole::Excluded);
+            value.parse().is_ok_and(|role: UserRole| role > *in_file)
+        }
+        Some(PersonSetting::Account(_)) | None => false,
+    };
+
+    changed
+        .iter()
+        .filter(|(name, setting)| grants(name, &setting.value))
+        .map(|(name, _)| name)
+        .collect()
 }
 
 /// Everybody whom the settings name, or who has a token.
@@ -82,6 +127,9 @@ pub struct PersonView {
     pub role: UserRole,
     pub role_source: RoleSource,
     pub has_token: bool,
+    /// Whether the name is bound to an account at the identity provider.
+    #[serde(default)]
+    pub has_account: bool,
 }
 
 /// Where a role comes from.

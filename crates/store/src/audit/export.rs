@@ -2,6 +2,7 @@
 //! streamed.
 
 use super::history::{History, HistoryError};
+use super::query::Records as _;
 use super::{AuditError, AuditQuery, AuditStore, PageLimit};
 use tanist_model::audit::export::{ExportHeader, gap_to_line, to_line};
 use tanist_model::audit::gap::AuditGap;

@@ -84,6 +84,22 @@ impl Folder {
         }
     }
 
+    pub(super) fn disk_usage(&self) -> io::Result<DiskUsage> {
+        let mut store_bytes = 0_u64;
+        for entry in fs::read_dir(self.store())? {
+            // sled deletes its old snapshots at any time.
+            let bytes = entry?.metadata().map_or(0, |file| file.len());
+            store_bytes = store_bytes.saturating_add(bytes);
+        }
+
+        let disk = rustix::fs::statvfs(&self.dir)?;
+        Ok(DiskUsage {
+            store_bytes,
+            free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+            disk_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+        })
+    }
+
     /// Checks the `store` folder. Returns an error if it belongs to another node, cluster or
     /// version.
     pub(super) fn inspect(&self, owner: &Identity) -> Result<FolderState, OpenError> {
@@ -213,6 +229,22 @@ pub(super) struct SpaceShortage {
     pub(super) wanted_bytes: u64,
 }
 
+/// How much of its disk the audit store takes, and how much is left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskUsage {
+    pub store_bytes: u64,
+    pub free_bytes: u64,
+    pub disk_bytes: u64,
+}
+
+impl DiskUsage {
+    /// Returns whether less than 15 % of the disk and less than 2 GiB are free. On a disk of 10 GiB,
+    /// that leaves a month even if a broker with 2,000 partitions fails every hour.
+    pub fn is_tight(&self) -> bool {
+        self.free_bytes < (self.disk_bytes / 100 * 15).min(2 << 30)
+    }
+}
+
 fn free_bytes(dir: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(dir)?;
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
@@ -257,4 +289,25 @@ fn sync_files(dir: &Path) -> io::Result<()> {
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disk_is_tight_if_both_its_share_and_its_bytes_are_low() {
+        let is_tight = |free_mib: u64, disk_mib: u64| {
+            let usage = DiskUsage {
+                store_bytes: 0,
+                free_bytes: free_mib << 20,
+                disk_bytes: disk_mib << 20,
+            };
+            usage.is_tight()
+        };
+
+        assert!(is_tight(1_400, 10_240) && is_tight(2_000, 1_000_000));
+        assert!(!is_tight(1_600, 10_240) && !is_tight(50_000, 1_000_000));
+        assert!(!is_tight(900, 1_024));
+    }
 }

@@ -13,12 +13,12 @@ use sled::{Batch, Tree};
 
 use super::engine::{Engine, EngineError};
 use super::layout::{self, Prefix};
-use super::query::{AuditQuery, RecordFilter, RecordsPage, SortOrder};
+use super::query::{AuditQuery, RecordFilter, Records, SortOrder};
 use super::{AuditError, NewRecord};
 use gaps::{gap_at, read_gaps, stored_ranges};
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
-use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::basics::ids::RecordIndex;
 
 /// A sled batch is written once it has this many bytes. It is kept small, because a batch blocks
 /// all other sled databases in the process.
@@ -91,18 +91,10 @@ impl History {
         })
     }
 
-    pub(super) fn head(&self) -> ChainHead {
-        self.head
-    }
-
     /// Appends records in order and skips those that are already stored.
     pub(super) fn append(&mut self, records: &[NewRecord]) -> Result<ChainHead, HistoryError> {
-        let mut writer = BatchWriter {
-            engine: &self.engine,
-            batch: Batch::default(),
-            batch_bytes: 0,
-        };
         let mut head = self.head;
+        let mut new = Vec::new();
         for NewRecord { link, keys } in records {
             if link.index <= head.index {
                 self.require_same(link, head)?;
@@ -123,10 +115,37 @@ impl History {
                 }));
             }
 
-            writer.put(link, &keys.prefixes())?;
+            let prefixes = keys.prefixes();
+            let value = layout::write_value(link, &prefixes).ok_or(HistoryError::Refused(
+                AuditError::TooLong {
+                    at: link.index,
+                    bytes: link.bytes.len(),
+                },
+            ))?;
+            new.push((link.index, value, prefixes));
             head = next;
         }
 
+        let mut writer = BatchWriter {
+            engine: &self.engine,
+            batch: Batch::default(),
+            batch_bytes: 0,
+        };
+
+        // Write the index entries in the order of their keys. Record by record, sled would read and
+        // write one page for each partition of each failover.
+        let mut entries = Vec::new();
+        for (index, _, prefixes) in &new {
+            entries.extend(prefixes.iter().map(|one| layout::entry_key(one, *index)));
+        }
+        entries.sort_unstable();
+        for key in entries {
+            writer.insert(key, &[])?;
+        }
+
+        for (index, value, _) in &new {
+            writer.put(*index, value)?;
+        }
         writer.write()?;
         self.head = head;
         Ok(head)
@@ -153,8 +172,18 @@ impl History {
         self.engine.sync()?;
         Ok(self.head)
     }
+}
 
-    pub(super) fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, HistoryError> {
+impl Records for History {
+    fn head(&self) -> ChainHead {
+        self.head
+    }
+
+    fn gaps(&self) -> &[AuditGap] {
+        &self.gaps
+    }
+
+    fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, HistoryError> {
         if gap_at(&self.gaps, index).is_some() {
             return Ok(None);
         }
@@ -166,38 +195,14 @@ impl History {
         }
     }
 
-    pub(super) fn find(&self, query: &AuditQuery) -> Result<RecordsPage, HistoryError> {
-        let records_max = query.limit.records();
-        let mut indexes = self.engine.with("find", |tree| {
-            indexes(
-                tree,
-                query,
-                self.head,
-                &self.gaps,
-                records_max.saturating_add(1),
-            )
-        })?;
-        let mut more = indexes.len() > records_max;
-        indexes.truncate(records_max);
-        let mut links = Vec::new();
-        let mut page_bytes = 0_usize;
-        for index in indexes {
-            if query.limit.bytes() <= page_bytes {
-                more = true;
-                break;
-            }
-            let missing = || EngineError::Damaged(format!("record {index} is indexed but missing"));
-            let link = self.get(index)?.ok_or_else(missing)?;
-            page_bytes = page_bytes.saturating_add(link.bytes.len());
-            links.push(link);
-        }
-
-        Ok(RecordsPage { links, more })
+    fn indexes(&self, query: &AuditQuery, max: usize) -> Result<Vec<RecordIndex>, HistoryError> {
+        let find = |tree: &Tree| indexes(tree, query, self.head, &self.gaps, max);
+        Ok(self.engine.with("find", find)?)
     }
 }
 
 /// Collects writes to sled in batches. An audit record is stored in pieces, and its piece 0 is
-/// written last. A record without piece 0 is not regarded as stored, so a crash cannot leave half a
+/// written last, after its index entries. A record without piece 0 is not regarded as stored, so a crash cannot leave half a
 /// record.
 struct BatchWriter<'a> {
     engine: &'a Engine,
@@ -206,26 +211,13 @@ struct BatchWriter<'a> {
 }
 
 impl BatchWriter<'_> {
-    fn put(&mut self, link: &ChainedRecord, prefixes: &[Prefix]) -> Result<(), HistoryError> {
-        let too_long = || {
-            HistoryError::Refused(AuditError::TooLong {
-                at: link.index,
-                bytes: link.bytes.len(),
-            })
-        };
-        let value = layout::write_value(link, prefixes).ok_or_else(too_long)?;
+    fn put(&mut self, index: RecordIndex, value: &[u8]) -> Result<(), HistoryError> {
         let mut pieces = (0_u32..).zip(value.chunks(layout::PIECE_BYTES));
         let first = pieces.next();
-        for (number, piece) in pieces {
-            self.insert(layout::piece_key(link.index, number), piece)?;
+        for (number, piece) in pieces.chain(first) {
+            self.insert(layout::piece_key(index, number), piece)?;
         }
-        for prefix in prefixes {
-            self.insert(layout::entry_key(prefix, link.index), &[])?;
-        }
-
-        first.map_or(Ok(()), |(number, piece)| {
-            self.insert(layout::piece_key(link.index, number), piece)
-        })
+        Ok(())
     }
 
     fn insert(&mut self, key: Vec<u8>, value: &[u8]) -> Result<(), HistoryError> {
@@ -402,8 +394,7 @@ fn indexes(
                 SortOrder::NewestFirst => all.rev().take(max).map(RecordIndex).collect(),
             });
         }
-        RecordFilter::Openings => return openings(tree, gaps, from, to, max),
-        RecordFilter::Recoveries => with_prefix(&layout::recovery_prefix()),
+        RecordFilter::BlindTimes => with_prefix(&layout::blind_time_prefix()),
         RecordFilter::Incident(incident) => with_prefix(&layout::incident_prefix(incident)),
         RecordFilter::Broker(broker) => with_prefix(&layout::broker_prefix(broker)),
         RecordFilter::Partition(id) => with_prefix(&layout::partition_prefix(id)),
@@ -443,38 +434,4 @@ fn indexes(
     }
 
     indexes.take(max).collect()
-}
-
-/// Returns the first record of each incident and change, newest first. Its index is the ID of the
-/// incident.
-fn openings(
-    tree: &Tree,
-    gaps: &[AuditGap],
-    from: RecordIndex,
-    to: RecordIndex,
-    max: usize,
-) -> sled::Result<Vec<RecordIndex>> {
-    let first = layout::incident_prefix(IncidentId(from.0));
-    let mut end = layout::incident_prefix(IncidentId(to.0.saturating_add(1)));
-    let mut found = Vec::new();
-
-    // This jumps from one incident to the next, so it does not read all their entries.
-    while found.len() < max {
-        let Some((key, _)) = tree
-            .range(first.clone()..end.clone())
-            .next_back()
-            .transpose()?
-        else {
-            break;
-        };
-        let Some(incident) = layout::entry_incident(&key) else {
-            break;
-        };
-        if gap_at(gaps, RecordIndex(incident.0)).is_none() {
-            found.push(RecordIndex(incident.0));
-        }
-        end = layout::incident_prefix(incident);
-    }
-
-    Ok(found)
 }

@@ -32,7 +32,10 @@ impl IndexKeys {
             partitions: mentioned.partitions,
             at: record.at,
             wall_ms: record.wall_ms,
-            is_recovery: matches!(record.body, Body::TrioRecovered { .. }),
+            ends_blind_time: matches!(
+                record.body,
+                Body::TrioRecovered { .. } | Body::Unwatched { .. }
+            ),
         }
     }
 }
@@ -62,6 +65,7 @@ impl MentionedIds {
             | Body::AuditGap { .. }
             | Body::Initialized { .. }
             | Body::TrioLeaderElected
+            | Body::Unwatched { .. }
             | Body::TrioRecovered { .. }
             | Body::MemberJoined { .. }
             | Body::LeadershipTransferred { .. }

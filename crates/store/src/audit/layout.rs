@@ -10,7 +10,7 @@
 //! p | topic ID (16) | partition (4)| index (8) -> nothing
 //! t | log time in ms (8)           | index (8) -> nothing
 //! w | wall-clock time in ms (8)    | index (8) -> nothing
-//! v                                | index (8) -> nothing (a recovery of the trio)
+//! v                                | index (8) -> nothing (see `IndexKeys::ends_blind_time`)
 //! g                                           -> all gaps, as JSON
 //! ```
 //!
@@ -42,8 +42,8 @@ pub struct IndexKeys {
     pub at: LogTime,
     /// The wall-clock time of the record, in milliseconds since 1970-01-01 UTC.
     pub wall_ms: u64,
-    /// Whether the record is that of a restore or recovery of the trio.
-    pub is_recovery: bool,
+    /// See [`RecordFilter::BlindTimes`](super::RecordFilter::BlindTimes).
+    pub ends_blind_time: bool,
 }
 
 /// The key of an index entry without the record index.
@@ -71,7 +71,7 @@ pub(super) fn wall_time_prefix(wall_ms: u64) -> Prefix {
     tagged(b'w', &wall_ms.to_be_bytes())
 }
 
-pub(super) fn recovery_prefix() -> Prefix {
+pub(super) fn blind_time_prefix() -> Prefix {
     tagged(b'v', &[])
 }
 
@@ -91,7 +91,7 @@ impl IndexKeys {
             .chain(brokers)
             .chain(partitions)
             .chain(times)
-            .chain(self.is_recovery.then(recovery_prefix))
+            .chain(self.ends_blind_time.then(blind_time_prefix))
             .collect()
     }
 }
@@ -113,12 +113,6 @@ pub(super) fn entry_index(key: &[u8]) -> Option<RecordIndex> {
         _ => return None,
     };
     (head.len() == expected_length).then(|| RecordIndex(u64::from_be_bytes(*index)))
-}
-
-/// Returns the incident from the key of an entry in its index, or `None` if this is another key.
-pub(super) fn entry_incident(key: &[u8]) -> Option<IncidentId> {
-    let (incident, _index) = key.strip_prefix(b"c")?.split_first_chunk::<8>()?;
-    Some(IncidentId(u64::from_be_bytes(*incident)))
 }
 
 /// The key of the list of gaps.
@@ -205,7 +199,7 @@ mod tests {
 
     fn keys() -> IndexKeys {
         IndexKeys {
-            is_recovery: false,
+            ends_blind_time: false,
             incident: Some(IncidentId(7)),
             brokers: BTreeSet::from([BrokerId(2), BrokerId(3)]),
             partitions: BTreeSet::from([PartitionId {

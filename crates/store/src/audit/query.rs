@@ -1,6 +1,9 @@
 //! Queries of the audit log. Every answer is a page of limited size.
 
-use tanist_model::basics::chain::ChainedRecord;
+use super::engine::EngineError;
+use super::history::HistoryError;
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
 use tanist_model::basics::time::LogTime;
 
@@ -8,10 +11,9 @@ use tanist_model::basics::time::LogTime;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordFilter {
     All,
-    /// The first record of each incident and of each change.
-    Openings,
-    /// The record of each restore or recovery of the trio.
-    Recoveries,
+    /// The records that end a time in which Tanist could record nothing, or whose records are lost:
+    /// a time without a trio leader, and the time before a restore or recovery.
+    BlindTimes,
     Incident(IncidentId),
     Broker(BrokerId),
     Partition(PartitionId),
@@ -119,4 +121,39 @@ pub struct RecordsPage {
     /// Whether there are more records. To get them, start the next query after the last record of
     /// this page.
     pub more: bool,
+}
+
+/// Records that queries can search: those in a store, or those in the file of an export.
+pub(super) trait Records {
+    fn head(&self) -> ChainHead;
+
+    /// Returns the ranges without records, oldest first.
+    fn gaps(&self) -> &[AuditGap];
+
+    fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, HistoryError>;
+
+    /// Returns the indexes of at most `max` records that match a query, in the requested order.
+    fn indexes(&self, query: &AuditQuery, max: usize) -> Result<Vec<RecordIndex>, HistoryError>;
+
+    fn find(&self, query: &AuditQuery) -> Result<RecordsPage, HistoryError> {
+        let records_max = query.limit.records();
+        let mut indexes = self.indexes(query, records_max.saturating_add(1))?;
+        let mut more = indexes.len() > records_max;
+        indexes.truncate(records_max);
+
+        let mut links = Vec::new();
+        let mut page_bytes = 0_usize;
+        for index in indexes {
+            if query.limit.bytes() <= page_bytes {
+                more = true;
+                break;
+            }
+            let missing = || EngineError::Damaged(format!("record {index} is indexed but missing"));
+            let link = self.get(index)?.ok_or_else(missing)?;
+            page_bytes = page_bytes.saturating_add(link.bytes.len());
+            links.push(link);
+        }
+
+        Ok(RecordsPage { links, more })
+    }
 }

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use tokio::sync::{mpsc, oneshot};
 
 use super::engine::EngineError;
-use super::folder::{Folder, FolderState, RESERVE_BYTES, SpaceShortage};
+use super::export_file::ExportFile;
+use super::folder::{DiskUsage, Folder, FolderState, RESERVE_BYTES, SpaceShortage};
 use super::history::{History, HistoryError};
+use super::query::Records;
 use super::{AuditError, Identity, NewRecord, OpenError, OpenedStore, StoreCondition};
 use tanist_model::basics::chain::ChainHead;
 use tanist_platform::thread_priority::lower_priority;
@@ -24,6 +26,8 @@ pub(super) struct Service {
 
 enum State {
     Open(History),
+    /// There is no store, and queries read an export.
+    Export(ExportFile),
     /// The store cannot be used until it is reopened.
     Down {
         why: String,
@@ -65,6 +69,17 @@ impl Service {
         }
     }
 
+    pub(super) fn with_export(self, export: ExportFile) -> Self {
+        Self {
+            state: State::Export(export),
+            ..self
+        }
+    }
+
+    pub(super) fn disk_usage(&self) -> std::io::Result<DiskUsage> {
+        self.folder.disk_usage()
+    }
+
     pub(super) fn close(&mut self, closed: oneshot::Sender<()>) {
         self.closed = Some(closed);
     }
@@ -101,6 +116,22 @@ impl Service {
         self.with(operation)
     }
 
+    /// Runs a query.
+    pub(super) fn read<T>(
+        &mut self,
+        query: impl FnOnce(&dyn Records) -> Result<T, HistoryError>,
+    ) -> Result<T, AuditError> {
+        let State::Export(export) = &self.state else {
+            return self.with(|history| query(history));
+        };
+        query(export).map_err(|error| match error {
+            HistoryError::Refused(error) => error,
+            HistoryError::Engine(error) => AuditError::Down {
+                why: error.to_string(),
+            },
+        })
+    }
+
     /// Runs an operation. After an engine failure, the store is out of use.
     pub(super) fn with<T>(
         &mut self,
@@ -108,6 +139,10 @@ impl Service {
     ) -> Result<T, AuditError> {
         let history = match &mut self.state {
             State::Open(history) => history,
+            State::Export(_) => {
+                let why = "an export can only be searched".to_owned();
+                return Err(AuditError::Down { why });
+            }
             State::Down { why, .. } => return Err(AuditError::Down { why: why.clone() }),
         };
         match operation(history) {

@@ -430,6 +430,10 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         RequestRefusal::NotAdmitted => {
             "this node has no data until the other two admit it: ask another node".into()
         }
+        RequestRefusal::StillReading { records } => text!(
+            "this node has read {} and needs longer: ask again within a minute, and it continues",
+            count_text(*records, "audit record")
+        ),
         RequestRefusal::AuditRebuilding => {
             "this node is checking its audit log, or lacks records: ask another node".into()
         }

@@ -461,6 +461,9 @@ fn report_tells_an_unknown_loss_in_the_words_of_why() {
             writes: None,
             pages: Vec::new(),
             has_more: false,
+            totals: Default::default(),
+            log_begins_wall_ms: None,
+            unwatched: Vec::new(),
             unknown: Vec::new(),
             left_out: BTreeSet::new(),
         };

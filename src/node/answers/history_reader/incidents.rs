@@ -4,21 +4,27 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::scan_back::{BodyKind, Pattern, ScanUntil};
+use super::scan_back::{BodyKind, Pattern, ScanResult, ScanUntil};
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use tanist_model::answer::audit::AuditEntry;
-use tanist_model::answer::incident::{IncidentsView, PageReport, PresentLeaders, summarize};
+use tanist_model::answer::incident::{
+    IncidentReport, IncidentsView, PageReport, PresentLeaders, Totals, summarize,
+};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Period;
+use tanist_model::basics::time::millis;
 use tanist_model::operator::notification::LOST_RECORDS;
-use tanist_store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
+use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 
 /// How many records of an incident are read. A failover has fewer than ten. Later ones mostly
 /// repeat why Tanist waits.
 const INCIDENT_RECORDS_MAX: usize = 100;
+
+/// How far before a period Tanist searches for the outages and paging alerts that last into it.
+const LOOK_BACK: Duration = Duration::from_hours(7 * 24);
 
 impl HistoryReader {
     pub(crate) async fn incidents(
@@ -29,12 +35,16 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let began = period.from_ms;
-        let first = self.first_record_since(began).await?;
+        let until_ms = period.to_ms.unwrap_or(now_wall_ms).min(now_wall_ms);
+        let first = self
+            .first_record_since(began.saturating_sub(millis(LOOK_BACK)))
+            .await?;
         let patterns = [
             Pattern::Kind(BodyKind::Alert),
             Pattern::Kind(BodyKind::AlertEnded),
             Pattern::Kind(BodyKind::FailedAgain),
             Pattern::Kind(BodyKind::IncidentClosed),
+            Pattern::Kind(BodyKind::IncidentOpened),
             Pattern::Kind(BodyKind::WriteOutage),
             Pattern::RecoveryStep,
         ];
@@ -44,10 +54,13 @@ impl HistoryReader {
         let mut pages = PageReport::all_in(scan.entries.iter().rev().map(|entry| &entry.record));
         pages.retain(|page| page.ended_wall_ms.is_none_or(|ended| began <= ended));
         pages.retain(|page| !period.ends_before(page.began_wall_ms));
-        let incidents_max = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut ids = self
-            .opened_in(period, first, incidents_max.saturating_add(1))
-            .await?;
+        let mut ids: BTreeSet<IncidentId> = scan
+            .entries
+            .iter()
+            .filter(|entry| matches!(entry.record.body, Body::IncidentOpened(_)))
+            .filter(|entry| period.contains(entry.record.wall_ms))
+            .map(|entry| IncidentId(entry.index.0))
+            .collect();
 
         // Also list incidents that were opened earlier, if their broker failed again in the period.
         let again = scan
@@ -63,27 +76,10 @@ impl HistoryReader {
         let left_out = self.without_opening(&scan.entries, period).await?;
         ids.retain(|id| !left_out.contains(id));
 
-        let losses = self.records_about_losses(&scan.entries).await?;
-        let mut incidents = Vec::new();
-        for id in ids.iter().rev().take(incidents_max) {
-            let own = self.incident_records(*id).await?;
-            let others = self.unscanned_records(&own, scan.read_from).await?;
-            let records: BTreeMap<_, _> = own
-                .iter()
-                .chain(&others)
-                .chain(&losses)
-                .map(|entry| (entry.index, &entry.record))
-                .collect();
-            let records = Vec::from_iter(records);
-            let failures = summarize(*id, &records, PresentLeaders::Unknown, session_timeout);
-            incidents.extend(failures.map(|failure| failure.report));
-        }
-
+        let mut incidents = self.failures(ids, &scan, session_timeout).await?;
         incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));
         incidents.retain(|failure| !period.ends_before(failure.began_wall_ms));
         incidents.sort_by_key(|failure| Reverse(failure.began_wall_ms));
-        let has_more = ids.len() > incidents_max || pages.len() > incidents_max;
-        pages.truncate(incidents_max);
 
         let mut unknown = Vec::new();
         for (_, gap) in self.unknown_periods().await? {
@@ -108,6 +104,21 @@ impl HistoryReader {
         // it once.
         unknown.dedup();
 
+        let past = Period {
+            from_ms: began,
+            to_ms: Some(until_ms),
+        };
+        let unwatched = self.unwatched_periods(past).await?;
+
+        let totals = Totals::of(&incidents, &pages, past);
+        let listed_max = usize::try_from(limit).unwrap_or(usize::MAX);
+        let has_more = incidents.len() > listed_max || pages.len() > listed_max;
+        incidents.truncate(listed_max);
+        pages.truncate(listed_max);
+
+        let first_record = self.store.get(RecordIndex(1)).await?.and_then(decode_entry);
+        let log_begins_ms = first_record.map(|entry| entry.record.wall_ms);
+
         let view = IncidentsView {
             now_wall_ms,
             since: Duration::from_millis(now_wall_ms.saturating_sub(began)),
@@ -117,15 +128,43 @@ impl HistoryReader {
             writes: WriteOutage::total(
                 scan.entries.iter().rev().map(|entry| &entry.record),
                 began,
-                period.to_ms.unwrap_or(now_wall_ms).min(now_wall_ms),
+                until_ms,
             ),
             pages,
             has_more,
+            totals,
+            log_begins_wall_ms: log_begins_ms.filter(|begins| *begins > began),
+            unwatched: unwatched.iter().map(|one| one.within(past)).collect(),
             unknown,
             left_out,
         };
 
         Ok(OperatorResponse::Incidents(Box::new(view)))
+    }
+
+    /// Sums up each failure of these incidents, newest incident first.
+    async fn failures(
+        &self,
+        ids: BTreeSet<IncidentId>,
+        scan: &ScanResult,
+        session_timeout: Duration,
+    ) -> Result<Vec<IncidentReport>, AuditError> {
+        let losses = self.records_about_losses(&scan.entries).await?;
+        let mut incidents = Vec::new();
+        for id in ids.into_iter().rev() {
+            let own = self.all_entries(RecordFilter::Incident(id)).await?;
+            let others = self.unscanned_records(&own, scan.read_from).await?;
+            let records: BTreeMap<_, _> = own
+                .iter()
+                .chain(&others)
+                .chain(while_open(&own, &losses))
+                .map(|entry| (entry.index, &entry.record))
+                .collect();
+            let records = Vec::from_iter(records);
+            let failures = summarize(id, &records, PresentLeaders::Unknown, session_timeout);
+            incidents.extend(failures.map(|failure| failure.report));
+        }
+        Ok(incidents)
     }
 
     /// Returns the incidents that go on in a period, but whose first record is in a gap.
@@ -156,9 +195,9 @@ impl HistoryReader {
             .collect())
     }
 
-    /// Returns the alerts about lost Kafka records, and all audit records of partition recoveries.
-    /// These are not part of a broker's incident, but are needed to tell how many records the
-    /// incident has lost.
+    /// Returns the alerts about lost Kafka records, and all audit records of partition recoveries,
+    /// oldest first. These are not part of a broker's incident, but are needed to tell how many
+    /// records the incident has lost.
     async fn records_about_losses(
         &self,
         scanned: &[AuditEntry],
@@ -176,6 +215,7 @@ impl HistoryReader {
         for recovery in recoveries {
             entries.extend(self.incident_records(recovery).await?);
         }
+        entries.sort_by_key(|entry| entry.index);
         Ok(entries)
     }
 
@@ -221,42 +261,6 @@ impl HistoryReader {
             .map_or(RecordIndex(u64::MAX), |link| link.index))
     }
 
-    /// Returns the newest incidents that were opened in a period, from the record `first` on.
-    async fn opened_in(
-        &self,
-        period: Period,
-        first: RecordIndex,
-        count_max: usize,
-    ) -> Result<BTreeSet<IncidentId>, AuditError> {
-        let mut ids = BTreeSet::new();
-        let mut query =
-            AuditQuery::newest_first(RecordFilter::Openings, PageLimit::MAX.records_max);
-        loop {
-            let page = self.store.find(query).await?;
-            let oldest = page.links.last().map(|link| link.index);
-            for opening in page.links.into_iter().filter_map(decode_entry) {
-                if opening.index < first || ids.len() >= count_max {
-                    return Ok(ids);
-                }
-                // Changes have IDs of the same kind as incidents, so check that the first record
-                // opens an incident.
-                if matches!(opening.record.body, Body::IncidentOpened(_))
-                    && period.contains(opening.record.wall_ms)
-                {
-                    ids.insert(IncidentId(opening.index.0));
-                }
-            }
-
-            match oldest
-                .and_then(|index| index.0.checked_sub(1))
-                .filter(|index| page.more && *index > 0)
-            {
-                Some(index) => query.to.0 = index,
-                None => return Ok(ids),
-            }
-        }
-    }
-
     /// Returns the first records of an incident and the newest ones, which contain its last failure
     /// and its end.
     pub(crate) async fn incident_records(
@@ -284,4 +288,17 @@ impl HistoryReader {
 
         Ok(page.links.into_iter().filter_map(decode_entry).collect())
     }
+}
+
+/// Returns those of the sorted `entries` that were written while the incident with the records
+/// `own` was open.
+fn while_open<'a>(own: &[AuditEntry], entries: &'a [AuditEntry]) -> &'a [AuditEntry] {
+    let position = |own: &AuditEntry| entries.partition_point(|entry| entry.index < own.index);
+    let closing = own
+        .iter()
+        .rfind(|entry| matches!(entry.record.body, Body::IncidentClosed { .. }));
+
+    let start = own.first().map_or(0, position);
+    let end = closing.map_or(entries.len(), position);
+    entries.get(start..end).unwrap_or_default()
 }

@@ -6,8 +6,8 @@ use tanist_model::basics::ids::RecordIndex;
 use tanist_model::basics::input::DigestPrefix;
 use tanist_store::audit::{AuditError, AuditQuery, RecordFilter};
 
-/// A search reads at most this many pages of 1,000 records.
-const SCAN_PAGES_MAX: usize = 20;
+/// The kind of a record stands within this many bytes of its start, after the log time.
+const KIND_WITHIN_BYTES: usize = 96;
 
 /// What a search looks for.
 ///
@@ -91,7 +91,17 @@ impl HistoryReader {
         }
 
         let texts: Vec<String> = patterns.iter().map(Pattern::text).collect();
-        for _ in 0..SCAN_PAGES_MAX {
+        let matches = |bytes: &[u8]| {
+            patterns.iter().zip(&texts).any(|(pattern, text)| {
+                let searched = match pattern {
+                    Pattern::Kind(_) => bytes.get(..KIND_WITHIN_BYTES).unwrap_or(bytes),
+                    _ => bytes,
+                };
+                String::from_utf8_lossy(searched).contains(text)
+            })
+        };
+
+        loop {
             let page = self.store.find(query).await?;
             let Some(last) = page.links.last().map(|link| link.index) else {
                 break;
@@ -99,10 +109,7 @@ impl HistoryReader {
 
             result.read_from = last;
 
-            let matching = page.links.into_iter().filter(|link| {
-                std::str::from_utf8(&link.bytes)
-                    .is_ok_and(|bytes| texts.iter().any(|text| bytes.contains(text)))
-            });
+            let matching = page.links.into_iter().filter(|link| matches(&link.bytes));
             result.entries.extend(matching.filter_map(decode_entry));
             let found = match until {
                 ScanUntil::FirstMatch => !result.entries.is_empty(),

@@ -12,8 +12,11 @@ use tanist_consensus::RecoveredState;
 
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 
+use tanist_model::answer::incident::IncidentsView;
 use tanist_model::answer::status::{IncidentState, IncidentView, PlanState};
 use tanist_model::audit::record::{AuditRecord, Body};
+use tanist_model::audit::write_outage::{WriteOutage, WriteStop};
+use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::ids::{IncidentId, Person, RaftIndex, RequestId};
 use tanist_model::basics::input::DigestPrefix;
 use tanist_model::failover::decision::{DecidedAction, Inaction};
@@ -21,6 +24,7 @@ use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::fixture::PLAN;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::audit_search::AuditSearch;
+use tanist_store::audit::{ExportFile, Identity};
 use tanist_text::render::Style;
 
 const ME: NodeId = NodeId(1);
@@ -73,9 +77,8 @@ impl TestNode {
     async fn ask(&self, body: RequestBody) -> (ExitStatus, String) {
         let answer = self
             .reader
-            .answer(&body, None, DEFAULT_SESSION_TIMEOUT)
-            .await
-            .unwrap();
+            .answer(&body, None, DEFAULT_SESSION_TIMEOUT, 0)
+            .await;
         let answer = serde_json::from_str(&serde_json::to_string(&answer).unwrap()).unwrap();
         (
             ExitStatus::of_answer(&answer),
@@ -665,5 +668,135 @@ async fn unreadable_audit_log_does_not_hide_active_plans() {
         let text = tanist_text::render::answer(&answer, Style::plain(200));
         assert!(text.contains("cannot read its audit log"), "{text}");
         assert!(text.contains(&PLAN.short()), "{text}");
+    }
+}
+
+async fn report(reader: &HistoryReader, limit: u32) -> IncidentsView {
+    let all = Period {
+        from_ms: 0,
+        to_ms: None,
+    };
+    let now_ms = 1_000_000 * HOUR_MS;
+    let answer = reader.incidents(all, limit, now_ms, DEFAULT_SESSION_TIMEOUT);
+    match answer.await.unwrap() {
+        OperatorResponse::Incidents(view) => *view,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn sample_history() -> Vec<AuditRecord> {
+    let history = tanist_model::fixture::history().into_iter();
+    history.map(|(_, record)| record).collect()
+}
+
+#[tokio::test]
+async fn report_sums_outages_before_many_other_records() {
+    let outage = Body::WriteOutage(WriteOutage {
+        lasted: Duration::from_millis(580),
+        ended_ago: Some(Duration::ZERO),
+        ..WriteOutage::default()
+    });
+    let mut records = vec![record(HOUR_MS, outage.clone())];
+    records.extend((0..20_100).map(|n| record(2 * HOUR_MS + n, Body::TrioLeaderElected)));
+    records.push(record(3 * HOUR_MS, outage));
+
+    let node = TestNode::with(&[]).await;
+    for batch in chained(&records).chunks(1000) {
+        node.reader.store.append(batch.to_vec()).await.unwrap();
+    }
+    let total = WriteStop::Lasted(Duration::from_millis(1160));
+    assert_eq!(report(&node.reader, 10).await.writes, Some(total));
+}
+
+#[tokio::test]
+async fn report_counts_each_failure_of_a_long_incident() {
+    let opening = sample_history().remove(3);
+    let Body::IncidentOpened(finding) = opening.body.clone() else {
+        panic!("{opening:?}")
+    };
+    let of_incident = |n: u64, body| AuditRecord {
+        incident: Some(IncidentId(1)),
+        ..record(HOUR_MS + n * 1000, body)
+    };
+    let mut records = vec![of_incident(0, opening.body)];
+    records.extend((1..300).map(|n| of_incident(n, Body::FailedAgain(finding.clone()))));
+
+    let node = TestNode::with(&records).await;
+    assert_eq!(report(&node.reader, 1000).await.incidents.len(), 300);
+}
+
+#[tokio::test]
+async fn totals_cover_the_incidents_that_are_not_listed() {
+    let node = TestNode::with(&sample_history()).await;
+    let whole = report(&node.reader, 10).await;
+    let short = report(&node.reader, 1).await;
+
+    assert_eq!((whole.incidents.len(), short.incidents.len()), (2, 1));
+    assert!(short.has_more && short.totals.failures > 0);
+    assert_eq!(short.totals, whole.totals);
+    assert_eq!(
+        tanist_text::render::totals(&short),
+        tanist_text::render::totals(&whole)
+    );
+}
+
+#[tokio::test]
+async fn times_that_tanist_has_not_watched_are_named() {
+    let lasted = Some(Duration::from_secs(90));
+    let node = TestNode::with(&[
+        record(HOUR_MS, Body::TrioLeaderElected),
+        record(3 * HOUR_MS, Body::Unwatched { lasted: None }),
+        record(5 * HOUR_MS, Body::Unwatched { lasted }),
+    ])
+    .await;
+
+    let text = tanist_text::render::totals(&report(&node.reader, 10).await);
+    expect_test::expect!["Tanist was down or had no majority 2 times, for up to 2 h 1 min in total, most recently between 1970-01-01 04:58:30 and 1970-01-01 05:00:00 UTC. It has no record of a failure that began and ended in such a time. Since 1970-01-01 01:00 UTC (the start of the audit log), as far as Tanist has watched, no leader has failed."].assert_eq(&text);
+
+    for (time, is_named) in [("02:00", true), ("04:00", false), ("04:59", true)] {
+        let question = format!("1970-01-01T{time}").parse().unwrap();
+        let (_, text) = node.ask(RequestBody::Why { question }).await;
+        assert_eq!(text.contains("had no majority"), is_named, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn export_file_finds_the_same_records_as_the_store() {
+    let node = TestNode::with(&sample_history()).await;
+    let store = &node.reader.store;
+    let mut file = tempfile::tempfile().unwrap();
+    let bytes = store.export(ChainHead::GENESIS).next().await.unwrap();
+    let bytes = bytes.unwrap();
+    std::io::Write::write_all(&mut file, &bytes).unwrap();
+
+    let lines = tanist_model::audit::export::read_lines(bytes.as_slice());
+    let (export, check) = ExportFile::read(file, lines).unwrap();
+    assert!(check.is_good());
+    let identity = Identity {
+        node: ME,
+        cluster: cluster(),
+    };
+    let export = AuditStore::of_export(export, identity, Duration::from_secs(60));
+
+    let from_ms = sample_history()[4].wall_ms;
+    let to_ms = u64::MAX;
+    let filters = [
+        RecordFilter::All,
+        RecordFilter::Incident(IncidentId(4)),
+        RecordFilter::Broker(BrokerId(1)),
+        RecordFilter::WallTime { from_ms, to_ms },
+        RecordFilter::WallTimeEnds { from_ms, to_ms },
+    ];
+    for filter in filters {
+        let part = AuditQuery {
+            from: RecordIndex(5),
+            to: RecordIndex(9),
+            ..AuditQuery::oldest_first(filter)
+        };
+        for query in [AuditQuery::newest_first(filter, 2), part] {
+            let found = store.find(query).await.unwrap();
+            assert!(!found.links.is_empty(), "{query:?}");
+            assert_eq!(export.find(query).await.unwrap(), found, "{query:?}");
+        }
     }
 }

@@ -48,12 +48,14 @@ impl HistoryReader {
         let unknown = self.unknown_periods().await?;
         let newest_ms = found.values().map(|record| record.wall_ms).max();
         let mut earlier_gap = None;
+        let mut unwatched = Vec::new();
         if let Some(moment) = question.moment {
             let at = render::moment_ms(moment, newest_ms.unwrap_or(0));
             let minute = Period {
                 from_ms: at,
                 to_ms: Some(at.saturating_add(render::MINUTE_MS - 1)),
             };
+            unwatched = self.unwatched_periods(minute).await?;
             for (missing, gap) in &unknown {
                 if gap.overlaps(minute) {
                     let explanation = render::why_unknown(question, *gap);
@@ -122,6 +124,7 @@ impl HistoryReader {
         for (_, gap) in unknown.iter().filter(|(missing, _)| *missing >= first) {
             explanation.lines.push(render::unknown_period(*gap));
         }
+        explanation.lines.extend(render::unwatched_text(&unwatched));
         Ok(OperatorResponse::Explained(Box::new(explanation)))
     }
 
@@ -215,7 +218,7 @@ impl HistoryReader {
             )
             .await?;
 
-        let open: BTreeSet<IncidentId> = scan
+        let mut open: BTreeSet<IncidentId> = scan
             .entries
             .iter()
             .filter_map(|entry| entry.record.incident)
@@ -226,11 +229,13 @@ impl HistoryReader {
                 .map(|entry| (entry.index, entry.record)),
         );
 
-        for incident in open
-            .into_iter()
-            .filter(|incident_id| is_open(*incident_id, at, found))
-            .collect::<Vec<_>>()
-        {
+        for record in found.values().filter(|record| record.wall_ms < at) {
+            if let (Body::IncidentClosed { .. }, Some(closed)) = (&record.body, record.incident) {
+                open.remove(&closed);
+            }
+        }
+
+        for incident in open {
             let query = AuditQuery {
                 to: oldest,
                 ..recent_records(RecordFilter::Incident(incident))
@@ -292,12 +297,4 @@ fn topics_named<'a>(
                 .map(|(id, _)| *id)
         })
         .collect()
-}
-
-fn is_open(incident: IncidentId, at: u64, found: &RecordsByIndex) -> bool {
-    !found.values().any(|record| {
-        record.incident == Some(incident)
-            && record.wall_ms < at
-            && matches!(record.body, Body::IncidentClosed { .. })
-    })
 }

@@ -308,7 +308,9 @@ async fn commit_gap(node: &mut History, gap: AuditGap) {
         stored: Some(head),
         ..AuditReport::default()
     };
-    assert_eq!(next_report(node).await, healthy);
+    let mut report = next_report(node).await;
+    assert!(report.store_bytes.take() > Some(0));
+    assert_eq!(report, healthy);
     assert_eq!(node.store.verify().await, Ok(ChainCheck::Intact(head)));
     assert_eq!(node.store.get(gap.end.index).await, Ok(None));
 }

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use super::History;
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-use tanist_model::audit::record::AuditRecord;
-use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::audit::record::decode_record;
 use tanist_model::basics::chain::ChainHead;
 use tanist_platform::clock;
 use tanist_store::audit::{AuditError, AuditQuery, PageLimit};
@@ -122,7 +121,7 @@ impl History {
 }
 
 fn is_older(record: &[u8], age: Duration) -> bool {
-    from_canonical_bytes::<AuditRecord>(record).is_ok_and(|record| {
+    decode_record(record).is_ok_and(|record| {
         Duration::from_millis(clock::wall_ms().saturating_sub(record.wall_ms)) > age
     })
 }

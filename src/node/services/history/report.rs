@@ -12,7 +12,9 @@ const STALLED_ROUNDS_MAX: u32 = 20;
 
 impl History {
     pub(super) async fn publish_report(&mut self) {
+        let usage = self.store.disk_usage().await;
         let mut report = AuditReport {
+            store_bytes: usage.map(|usage| usage.store_bytes),
             stored: Some(self.head),
             is_behind: self.head.index < self.committed_head.index,
             proposed_gap: None,
@@ -23,11 +25,18 @@ impl History {
         {
             self.fail(&error);
         }
+
+        // This comes after `check_store`, which deletes no expired records while there is a problem.
+        let me = self.store.node();
         if let Some(failure) = &self.failure {
-            let me = self.store.node();
             report
                 .problems
                 .push(format!("{me} cannot store records: {}.", failure.why));
+        } else if usage.is_some_and(|usage| usage.is_tight()) {
+            report.problems.push(format!(
+                "The disk of {me} is filling up: enlarge the disk of node.data_dir, or set \
+                 audit.retention. A node with a full disk stops."
+            ));
         }
 
         if *self.report.borrow() != report {

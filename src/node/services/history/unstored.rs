@@ -8,9 +8,9 @@ use crate::driver::HistoryUpdate;
 use tanist_consensus::wire::EntryKind;
 use tanist_consensus::{LogEntry, SnapshotData};
 use tanist_controller::event::CommittedRecord;
-use tanist_controller::state::State;
+use tanist_controller::state::decode_state;
 use tanist_model::audit::chunk::Assembler;
-use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::audit::record::decode_record;
 use tanist_model::basics::chain::ChainHead;
 use tanist_store::redb_log::RaftStore;
 
@@ -22,7 +22,7 @@ pub(crate) fn updates_before_snapshot(
 ) -> anyhow::Result<Vec<HistoryUpdate>> {
     // Ignore a snapshot that cannot be decoded. A new trio has no state yet, and the controller
     // reports a damaged one.
-    let Ok(state) = State::decode_snapshot(&snapshot.state) else {
+    let Ok(state) = decode_state(&snapshot.state) else {
         return Ok(Vec::new());
     };
     if state.head.index <= checkpoint.index {
@@ -63,7 +63,7 @@ fn records_between(
     let mut records = Vec::new();
     for (raft_index, bytes) in complete.into_iter().skip(older) {
         head = head.extend(&bytes);
-        let record = from_canonical_bytes(&bytes).ok()?;
+        let record = decode_record(&bytes).ok()?;
         records.push(CommittedRecord {
             raft_index,
             head,

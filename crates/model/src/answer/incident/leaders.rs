@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::response::response;
 use super::summary::{IndexedRecord, last_failure};
-use super::{IncidentResponse, Losses, Replacement, Successor, Takeovers};
+use super::{AcksOneLoss, IncidentResponse, Losses, Replacement, Successor, Takeovers};
 use crate::answer::replication::PartitionView;
 use crate::audit::record::{AuditRecord, Body, finding_of};
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, TopicId};
@@ -145,6 +145,7 @@ struct History<'a> {
     /// The other brokers that have failed meanwhile.
     failed: BTreeMap<IncidentId, BrokerId>,
     recoveries: Vec<&'a PartitionRecovery>,
+    acks_one: AcksOneLoss,
     /// See [`Losses::alert`].
     alert: Option<&'a str>,
 }
@@ -206,11 +207,8 @@ impl<'a> History<'a> {
             }
         }
 
-        if is_own {
-            takeovers.note_own_plan(broker, plan, outcome);
-        } else {
-            takeovers.note_other_plan(broker, plan, outcome);
-        }
+        takeovers.note_plan(broker, plan, outcome);
+        self.acks_one.note_plan(broker, plan, outcome, is_own);
 
         // Tanist has elected these leaders, so they were not elected by others. They can be listed
         // there by mistake, because the metadata can show an election before the outcome of its
@@ -322,7 +320,7 @@ impl<'a> History<'a> {
             replacement,
             recovery: RecoveryLoss::of(&self.recoveries),
             alert: self.alert.map(str::to_owned),
-            acks_one: leaders.takeovers.loss.clone(),
+            acks_one: self.acks_one.clone(),
         }
     }
 }

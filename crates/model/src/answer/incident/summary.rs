@@ -20,6 +20,9 @@ use crate::failover::outlook::Outage;
 use crate::failover::review::Review;
 use crate::failover::ruling::Objection;
 
+/// The times of two records of the same outage can differ by the time that Raft needs for one.
+const SAME_OUTAGE_WITHIN_MS: u64 = 500;
+
 /// A record with its number in the audit log.
 pub type IndexedRecord<'a> = (RecordIndex, &'a AuditRecord);
 
@@ -266,12 +269,25 @@ fn ongoing_outage(writes: WriteStop, own: &[&AuditRecord]) -> Option<OngoingOuta
         return None;
     };
 
-    own.iter().rev().find_map(|record| match &record.body {
-        Body::WriteOutage(outage) => Some(OngoingOutage {
-            since_wall_ms: outage.span_ms(record.wall_ms).0,
-            earlier: total.saturating_sub(outage.lasted),
-        }),
+    let mut newest_first = own.iter().rev().filter_map(|record| match &record.body {
+        Body::WriteOutage(outage) => Some((outage, outage.span_ms(record.wall_ms))),
         _ => None,
+    });
+    let (last, (mut since_wall_ms, _)) = newest_first.next()?;
+    let mut earlier = total.saturating_sub(last.lasted);
+
+    // An election that has not helped splits one outage into two records, without a time between.
+    for (outage, (start, end)) in newest_first.filter(|(outage, _)| outage.ended_ago.is_some()) {
+        if since_wall_ms.saturating_sub(end) > SAME_OUTAGE_WITHIN_MS {
+            break;
+        }
+        since_wall_ms = start;
+        earlier = earlier.saturating_sub(outage.lasted);
+    }
+
+    Some(OngoingOutage {
+        since_wall_ms,
+        earlier,
     })
 }
 

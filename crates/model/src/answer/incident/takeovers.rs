@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::{BrokerId, PartitionId};
 use crate::failover::outcome::{Outcome, StepStatus};
 use crate::failover::plan::{Origin, Plan, Reasons, RecordsAtRisk, WinReason};
-use crate::kafka::metadata::{ClusterMetadata, PartitionSet};
+use crate::kafka::metadata::ClusterMetadata;
 
 /// What Tanist's plans have done to the partitions of one failed broker. The trio leader keeps this
 /// part of a summary for its alerts, because it cannot read the audit log.
@@ -22,7 +22,6 @@ pub struct Takeovers {
     /// The follower that Tanist has put next in line behind a silent leader, and why it was chosen.
     /// Has only the partitions for which Kafka would have elected another one.
     pub put_next: BTreeMap<PartitionId, (BrokerId, Option<WinReason>)>,
-    pub loss: AcksOneLoss,
 }
 
 /// The records of producers with acks=1 that Tanist's elections are known to have deleted. Records
@@ -41,6 +40,45 @@ pub struct AcksOneLoss {
 }
 
 impl AcksOneLoss {
+    /// Adds what a plan has cost the partitions of `broker`. Unless the plan `is_own`, it is from the
+    /// incident of another broker.
+    pub fn note_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome, is_own: bool) {
+        if outcome.changed_nothing() {
+            return;
+        }
+
+        let deleted = if is_own {
+            outcome.deleted_in_own_incident()
+        } else {
+            outcome.deleted_of_also_failed.get(&broker).cloned()
+        };
+        if let Some(deleted) = deleted {
+            self.note_deleted(plan, &deleted);
+        }
+
+        let mut choices = Vec::from_iter(&plan.choices);
+        choices.retain(|choice| choice.records_given_up > 0);
+        if !choices.is_empty() && plan.failed_brokers().any(|(failed, _)| failed == broker) {
+            let taken: BTreeSet<PartitionId> = elections(plan, outcome)
+                .into_iter()
+                .filter(|(_, from, _)| *from == Some(broker))
+                .map(|(id, ..)| id)
+                .collect();
+            for choice in choices {
+                if choice.partitions.iter().any(|id| taken.contains(&id)) {
+                    let given_up = &mut self.records_given_up;
+                    *given_up = given_up.saturating_add(choice.records_given_up);
+                }
+            }
+        }
+    }
+
+    /// Returns the partitions that have lost records.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        let all = self.deleted.iter().chain(&self.deleted_by_failback);
+        all.flat_map(|loss| loss.partitions.iter())
+    }
+
     fn note_deleted(&mut self, plan: &Plan, loss: &RecordsAtRisk) {
         let sum = match plan.origin {
             Origin::Failback { .. } | Origin::Undo { .. } => &mut self.deleted_by_failback,
@@ -58,28 +96,9 @@ impl AcksOneLoss {
 }
 
 impl Takeovers {
-    /// Adds a plan from the incident of `broker`.
-    pub fn note_own_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
-        if outcome.changed_nothing() {
-            return;
-        }
-
-        self.note_elections(broker, plan, outcome);
-        if let Some(loss) = outcome.deleted_in_own_incident() {
-            self.loss.note_deleted(plan, &loss);
-        }
-    }
-
-    /// Adds a plan from the incident of another broker. Such a plan can have replaced `broker` as a
-    /// leader too.
-    pub fn note_other_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
-        self.note_elections(broker, plan, outcome);
-        if let Some(loss) = outcome.deleted_of_also_failed.get(&broker) {
-            self.loss.note_deleted(plan, loss);
-        }
-    }
-
-    fn note_elections(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+    /// Adds a plan that may have replaced `broker` as a leader. It can be from the incident of another
+    /// broker.
+    pub fn note_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
         let is_failover = plan.failed_brokers().any(|(failed, _)| failed == broker);
         let mut taken = BTreeMap::new();
         for (id, from, to) in elections(plan, outcome) {
@@ -93,17 +112,11 @@ impl Takeovers {
 
         let reasons = Reasons::new(&plan.choices);
         for choice in &plan.choices {
-            let mut is_carried_out = false;
             let reason = reasons.other_than_load(choice);
             for id in choice.partitions.iter() {
                 if let Some((_, why)) = taken.get_mut(&id) {
                     *why = reason;
-                    is_carried_out = true;
                 }
-            }
-            if is_carried_out {
-                let given_up = &mut self.loss.records_given_up;
-                *given_up = given_up.saturating_add(choice.records_given_up);
             }
         }
         self.chosen.extend(taken);
@@ -134,17 +147,6 @@ impl Takeovers {
         self.last_elected.retain(|_, leader| *leader != broker);
         self.chosen
             .retain(|id, _| self.last_elected.contains_key(id));
-    }
-
-    /// Returns the partitions that were taken over or have lost records.
-    pub fn partitions(&self) -> PartitionSet {
-        let with_loss = self
-            .loss
-            .deleted
-            .iter()
-            .chain(&self.loss.deleted_by_failback)
-            .flat_map(|loss| loss.partitions.iter());
-        self.chosen.keys().copied().chain(with_loss).collect()
     }
 
     /// Returns whether any partition was taken over, and each such partition is still led by the

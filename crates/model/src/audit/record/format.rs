@@ -12,7 +12,10 @@ use super::AuditRecord;
 /// The newest version of the record format. A node stops at a record that it cannot read.
 pub const RECORD_VERSION: u16 = 2;
 
-/// The format of Tanist 0.1.0. Never raise it: people keep their audit logs for years.
+const _: () = assert!(RECORD_VERSION != 12, "format 12 is older than format 1");
+
+/// The format of Tanist 0.1.0. Never raise it: people keep their audit logs for years. Data of the
+/// format before it is read as this version.
 pub const OLDEST_RECORD_VERSION: u16 = 1;
 
 /// Returns the JSON Schema of a version, or `None` if this build does not know the version.
@@ -134,7 +137,7 @@ fn known_fields(
 }
 
 /// Finds the schema of a field of a struct, or of a value in a map.
-fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
+pub(super) fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
     if let Some(fields) = schema.get("properties") {
         return fields.get(name);
     }
@@ -148,21 +151,21 @@ fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
 }
 
 /// Finds the schema of an item of a tuple or a list.
-fn item_schema(schema: &Value, position: usize) -> Option<&Value> {
+pub(super) fn item_schema(schema: &Value, position: usize) -> Option<&Value> {
     match schema.get("prefixItems") {
         Some(tuple) => tuple.get(position),
         None => schema.get("items"),
     }
 }
 
-fn as_list(value: &Value) -> &[Value] {
+pub(super) fn as_list(value: &Value) -> &[Value] {
     match value {
         Value::Array(items) => items,
         single => std::slice::from_ref(single),
     }
 }
 
-fn type_name(value: &Value) -> &'static str {
+pub(super) fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",

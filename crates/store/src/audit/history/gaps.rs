@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use sled::{Batch, Tree};
 
 use super::{AuditError, EngineError, History, HistoryError, layout, read};
+use crate::audit::query::Records as _;
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::RecordIndex;
@@ -15,10 +16,6 @@ use tanist_model::basics::ids::RecordIndex;
 const SWEPT_RECORDS_MAX: usize = 500;
 
 impl History {
-    pub(in super::super) fn gaps(&self) -> &[AuditGap] {
-        &self.gaps
-    }
-
     pub(in super::super) fn head_at(
         &self,
         index: RecordIndex,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::answer::incident::Takeovers;
+use tanist_model::answer::incident::{AcksOneLoss, Takeovers};
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::change::request::ChangeRequest;
@@ -92,9 +92,10 @@ pub struct FailedBroker<'a> {
     /// not fetch from other leaders either.
     pub follower_to_blame: Option<BrokerId>,
     pub failback: Failback,
-    /// Which brokers took over which partitions, why, and which records that has deleted. `None`
-    /// unless this node has run the failover as the present trio leader.
+    /// Which brokers took over which partitions, and why. `None` unless this node has run the
+    /// failover as the present trio leader.
     pub takeovers: Option<&'a Takeovers>,
+    pub loss: &'a AcksOneLoss,
     /// When the incident will have lasted `replica.lag.time.max.ms`, in milliseconds since 1970
     /// UTC. The followers then leave the ISR, so a person must approve the failover before that.
     /// `None` unless the broker's first failover plan waits for an approval, and this kind of
@@ -282,11 +283,9 @@ fn failback_and_loss(failed: &FailedBroker, metadata: &ClusterMetadata) -> Vec<T
     }
 
     // While the broker is down, `takeover_text` reports the deleted records. Do not repeat them.
-    let deleted = match failed.takeovers {
-        Some(takeovers) if failed.recovery != Recovery::Down => takeovers.loss.deleted.as_ref(),
-        _ => None,
-    };
-    if let Some(loss) = deleted {
+    if let Some(loss) = &failed.loss.deleted
+        && failed.recovery != Recovery::Down
+    {
         let names = names_of(&loss.partitions, metadata);
         details.push(text!(
             "{}. Records with acks=1 among them are lost; those with acks=all were not \
@@ -321,17 +320,27 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
         "The leadership of {brokers} is now with {}.",
         sentences::few_brokers(leaders)
     );
-    // By default, say nothing about the number of lost acks=1 records. Unless this node has run the
-    // failover, it does not know whether the audit log has that number.
+    let names = |failed: &FailedBroker| {
+        let taken = failed.takeovers.iter().flat_map(|own| own.chosen.keys());
+        let named = taken.copied().chain(failed.loss.partitions()).collect();
+        names_of(&named, outage.metadata).brief()
+    };
     let mut acks_one = format!("acks=1: at least those that only {brokers} had.");
-    if let [failed] = replaced.as_slice()
-        && let Some(takeovers) = failed.takeovers
-    {
-        let names = names_of(&takeovers.partitions(), outage.metadata).brief();
-        if takeovers.are_current(outage.metadata) {
+    if let [failed] = replaced.as_slice() {
+        let names = names(failed);
+        if let Some(takeovers) = failed.takeovers
+            && takeovers.are_current(outage.metadata)
+        {
             who = takeover_sentences(takeovers, failed.broker, &names).join(" ");
         }
-        acks_one = acks_one_text(&takeovers.loss, failed.broker, &names);
+        acks_one = acks_one_text(failed.loss, failed.broker, &names);
+    } else {
+        for failed in &replaced {
+            if let Some(deleted) = &failed.loss.deleted {
+                let deleted = sentences::deleted_records(deleted, &names(failed));
+                acks_one.push_str(&format!(" For {}, {deleted}.", failed.broker));
+            }
+        }
     }
     if !others.is_empty() {
         let others = sentences::few_brokers(others);

@@ -299,7 +299,7 @@ pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
 /// Says that a node does not store audit records, or that the nodes store different ones.
 pub fn audit_copies_differ(problems: BTreeSet<String>) -> AlertText {
     AlertText::new(
-        "the audit log is not stored correctly on every node".to_owned(),
+        "the audit log is not stored safely on every node".to_owned(),
         problems.into_iter().map(Text::from).collect(),
     )
 }

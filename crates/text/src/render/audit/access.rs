@@ -98,14 +98,11 @@ pub(crate) fn settings_summary(node: NodeId, changed: &[ComparedSetting]) -> Str
 }
 
 pub(crate) fn settings_lines(settings: &NodeSettings) -> Vec<String> {
-    let mut lines = Vec::new();
-    for setting in ComparedSetting::ALL {
-        let name = setting_name(setting);
-        lines.push(match settings.digests.get(&setting) {
-            Some(digest) => format!("  {name}: digest {}", digest.short()),
-            None => format!("  {name}: not set"),
-        });
-    }
+    let name = setting_name(ComparedSetting::Roles);
+    let mut lines = vec![match settings.digests.get(&ComparedSetting::Roles) {
+        Some(digest) => format!("  {name}: digest {}", digest.short()),
+        None => format!("  {name}: not set"),
+    }];
 
     for (person, role) in &settings.roles {
         lines.push(format!("  {} has the role {role}", escape(&person.0)));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
+use tanist_model::answer::incident::{Comparison, IncidentReport, IncidentResponse, Totals};
 use tanist_model::audit::cost::Cost;
 use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -194,8 +194,8 @@ fn connected_clients() -> String {
 
 /// Says how long writes stopped in several failures together. The comparison with Kafka alone
 /// covers only the failures for which both the real time and Kafka's time are known.
-pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
-    let lacks_some = costs.iter().any(|cost| cost.writes == WriteStop::Unknown);
+pub(crate) fn total_text(total: Option<WriteStop>, totals: &Totals) -> String {
+    let lacks_some = totals.failures_without_time > 0;
     let mut text = match total {
         None | Some(WriteStop::Unknown) => "It is not known how long writes stopped.".to_owned(),
         Some(WriteStop::Lasted(time)) if !lacks_some => {
@@ -209,47 +209,53 @@ pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
             duration_text(other.recorded())
         ),
     };
-    if let Some(approval) = approval_text(costs.iter().map(|cost| cost.approval).sum()) {
+    if let Some(approval) = approval_text(totals.approval) {
         text.push_str(&format!(" {approval}."));
     }
-    if costs.len() > 1 && total.is_some() {
+    if totals.failures > 1 && total.is_some() {
         text.push_str(" Outages that overlap count once in the total.");
     }
     if matches!(total, Some(WriteStop::Ongoing(_))) {
         text.push_str(" Some partitions still refuse acks=all writes.");
     }
 
-    let (with, alone) = sums(costs, |cost| cost.kafka_alone?.time());
-    if with != alone {
+    let Comparison {
+        failures: compared,
+        real,
+        other: alone,
+    } = totals.kafka_alone;
+    if real != alone {
         // Say so if the comparison covers only some of the failures. Those that it leaves out may
         // be the ones in which Tanist was slower than Kafka alone.
-        let compared = costs
-            .iter()
-            .filter_map(|cost| cost.writes.definite().zip(cost.kafka_alone?.time()))
-            .count();
-        let subject = if compared == costs.len() {
+        let subject = if compared == totals.failures {
             "it would have been".to_owned()
         } else {
             format!(
                 "the {compared} of {} with both times would have cost",
-                costs.len()
+                totals.failures
             )
         };
         text.push_str(&format!(
             " With Kafka alone, {subject} about {} {} (calculated).",
-            duration_text(with.abs_diff(alone)),
-            if alone > with { "more" } else { "less" }
+            duration_text(real.abs_diff(alone)),
+            if alone > real { "more" } else { "less" }
+        ));
+    }
+    if totals.needless_failovers > 0 {
+        text.push_str(&format!(
+            " {} proved needless: the broker responded again before Kafka would have replaced it.",
+            count_text(totals.needless_failovers, "failover")
         ));
     }
 
-    let (with, auto) = sums(costs, |cost| cost.in_mode_auto);
-    if auto < with {
+    let auto = totals.in_mode_auto;
+    if auto.other < auto.real {
         text.push_str(&format!(
             " With Tanist in mode auto, it would have been about {} less (calculated).",
-            duration_text(with.abs_diff(auto))
+            duration_text(auto.real.abs_diff(auto.other))
         ));
     }
-    if costs.iter().any(|cost| cost.left_clients_waiting) {
+    if totals.left_clients_waiting {
         text.push_str(&format!(
             " With or without Tanist, {}.",
             connected_clients()
@@ -257,16 +263,4 @@ pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
     }
 
     text
-}
-
-/// Returns two sums: how long writes really stopped, and the times that `other` returns for
-/// comparison. A failure is left out of both sums if either of its times is unknown.
-fn sums(costs: &[Cost], other: fn(&Cost) -> Option<Duration>) -> (Duration, Duration) {
-    let pairs = costs
-        .iter()
-        .filter_map(|cost| cost.writes.definite().zip(other(cost)));
-    (
-        pairs.clone().map(|(real, _)| real).sum(),
-        pairs.map(|(_, other)| other).sum(),
-    )
 }

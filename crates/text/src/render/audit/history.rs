@@ -1,6 +1,7 @@
 //! Records for people: one line each in a list, complete when shown alone.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::verification::{
@@ -193,6 +194,12 @@ pub(crate) fn summary(record: &AuditRecord, names: &TopicNames) -> Text {
         Body::Alert { alert } => text!("{}: {}", level_name(alert.level), alert_text(alert)),
         Body::AlertEnded { key } => text!("alert {key} has ended"),
         Body::AuditGap { gap, .. } => gap.to_string().into(),
+        Body::Unwatched { lasted: Some(time) } => {
+            text!("the trio had no leader for {}", duration_text(*time))
+        }
+        Body::Unwatched { lasted: None } => {
+            "Tanist was down for some or all of the time since the previous record".into()
+        }
         Body::MemberJoined { node, store } => {
             text!("{node} is a member with the Raft store {store}")
         }
@@ -445,6 +452,34 @@ pub fn unknown_period(period: Period) -> String {
         text.push_str(" Anything that was still going on may have ended in that time.");
     }
     text
+}
+
+/// Says in which periods Tanist could not record failures. Returns `None` if there are none.
+pub fn unwatched_text(periods: &[Period]) -> Option<String> {
+    let end = |period: &Period| period.to_ms.unwrap_or(period.from_ms);
+    let last = periods.last()?;
+    let between = format!(
+        "between {} and {} UTC",
+        utc_seconds(last.from_ms),
+        utc_seconds(end(last))
+    );
+
+    let when = if periods.len() == 1 {
+        format!("for some or all of the time {between}")
+    } else {
+        let lengths = periods
+            .iter()
+            .map(|one| end(one).saturating_sub(one.from_ms));
+        format!(
+            "{} times, for up to {} in total, most recently {between}",
+            periods.len(),
+            duration_text(Duration::from_millis(lengths.sum()))
+        )
+    };
+    Some(format!(
+        "Tanist was down or had no majority {when}. It has no record of a failure that began and \
+         ended in such a time."
+    ))
 }
 
 /// Says whether the audit log of a node is complete and unchanged.

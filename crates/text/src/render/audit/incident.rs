@@ -26,7 +26,7 @@ use super::cost::{
     cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, partitions_text, total_text,
 };
 use super::first_answers::{FirstAnswers, losses_text};
-use super::history::{record_with_names, subjects, summary, unknown_period};
+use super::history::{record_with_names, subjects, summary, unknown_period, unwatched_text};
 use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use crate::render::failover::review::{cited_facts, outcome as review_outcome, review_lines};
 use crate::render::formatting::{
@@ -214,6 +214,11 @@ fn headline(report: &IncidentReport) -> String {
         IncidentResponse::LeftToKafka => "Tanist left the election to Kafka".to_owned(),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
         IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
+        IncidentResponse::NoAction(_)
+            if report.partitions_led == 0 && writes == Some(WriteStop::Unknown) =>
+        {
+            "Tanist did not see whether it led partitions".to_owned()
+        }
         IncidentResponse::NoAction(_)
             if report.partitions_led == 0 && report.kind != FindingKind::SlowFollower =>
         {
@@ -568,7 +573,8 @@ pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
     }
     if view.has_more {
         text.push(&wrap(
-            "There are more incidents: choose a shorter time.",
+            "The totals cover the whole period, but only its newest incidents are listed. To see \
+             older ones, choose an earlier end.",
             style,
         ));
     }
@@ -682,22 +688,6 @@ fn page_time(page: &PageReport, view: &IncidentsView) -> Duration {
     Duration::from_millis(end.saturating_sub(page.began_wall_ms))
 }
 
-/// Returns for how long the problem of any paging alert lasted. Problems that overlap count once.
-fn time_with_pages(view: &IncidentsView) -> Duration {
-    let mut pages = Vec::from_iter(&view.pages);
-    pages.sort_by_key(|page| page.began_wall_ms);
-
-    let mut total = Duration::ZERO;
-    let mut counted_until = Duration::ZERO;
-    for page in pages {
-        let began = Duration::from_millis(page.began_wall_ms);
-        let ended = began.saturating_add(page_time(page, view));
-        total += ended.saturating_sub(began.max(counted_until));
-        counted_until = counted_until.max(ended);
-    }
-    total
-}
-
 /// Names the consumer groups that an incident affects.
 pub fn consumer_groups(view: &GroupsView) -> String {
     const NAMED_MAX: usize = 20;
@@ -735,21 +725,29 @@ pub fn totals(view: &IncidentsView) -> String {
     let asked = view
         .now_wall_ms
         .saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
-    let oldest = if view.has_more {
-        view.incidents.last().map(|oldest| oldest.began_wall_ms)
-    } else {
-        None
-    };
-    let from_wall_ms = oldest.unwrap_or(asked);
-    let from = time_text(from_wall_ms, view.now_wall_ms);
+    let from_wall_ms = view.log_begins_wall_ms.unwrap_or(asked);
+    let mut from = time_text(from_wall_ms, view.now_wall_ms);
+    if view.log_begins_wall_ms.is_some() {
+        from.push_str(" (the start of the audit log)");
+    }
     let seconds = view.since.as_secs();
-    let mut period = match (view.until_wall_ms, oldest, seconds / 86_400) {
+    let mut period = match (
+        view.until_wall_ms,
+        view.log_begins_wall_ms,
+        seconds / 86_400,
+    ) {
+        (Some(until), Some(begins), _) if until < begins => {
+            return format!("Nothing is known about the time before {from}.");
+        }
         (Some(until), ..) => format!("From {from} to {}", time_text(until, from_wall_ms)),
         (None, None, days @ 2..) if seconds.is_multiple_of(86_400) => {
             format!("In the last {days} days")
         }
         _ => format!("Since {from}"),
     };
+    if let Some(unwatched) = unwatched_text(&view.unwatched) {
+        period = format!("{unwatched} {period}, as far as Tanist has watched");
+    }
     if !view.unknown.is_empty() {
         let gaps: Vec<String> = view.unknown.iter().copied().map(unknown_period).collect();
         period = format!(
@@ -766,35 +764,25 @@ pub fn totals(view: &IncidentsView) -> String {
         );
     }
 
-    let failures: Vec<Cost> = view.incidents.iter().filter_map(|one| one.cost).collect();
-
-    let paged = match view.pages.len() {
+    let totals = &view.totals;
+    let paged = match totals.pages {
         0 => String::new(),
         count => format!(
             " Tanist sent {} about problems that lasted {} in total.",
             count_text(count, "paging alert"),
-            duration_text(time_with_pages(view))
+            duration_text(totals.time_with_pages)
         ),
     };
-    if failures.is_empty() {
-        return match view.writes {
-            None => format!("{period}, no leader has failed.{paged}"),
-            total => format!(
-                "{period}, no leader has failed. {}{paged}",
-                total_text(total, &[])
-            ),
-        };
-    }
-
-    let times = if failures.len() == 1 {
-        "once".to_owned()
-    } else {
-        format!("{} times", failures.len())
+    let failed = match totals.failures {
+        0 if view.writes.is_none() => return format!("{period}, no leader has failed.{paged}"),
+        0 => "no leader has failed".to_owned(),
+        1 => "brokers have failed once".to_owned(),
+        count => format!("brokers have failed {count} times"),
     };
 
     format!(
-        "{period}, brokers have failed {times}. {}{paged}",
-        total_text(view.writes, &failures)
+        "{period}, {failed}. {}{paged}",
+        total_text(view.writes, totals)
     )
 }
 
@@ -928,33 +916,4 @@ fn markdown_cell(text: &str) -> String {
         cell.push(letter);
     }
     cell
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_that_overlap_count_once() {
-        let page = |began_s: u64, ended_s: u64| PageReport {
-            title: String::new(),
-            began_wall_ms: began_s * 1000,
-            sent_wall_ms: began_s * 1000,
-            ended_wall_ms: Some(ended_s * 1000),
-        };
-        let view = IncidentsView {
-            now_wall_ms: 100_000,
-            since: Duration::from_secs(100),
-            until_wall_ms: None,
-            session_timeout: Duration::from_secs(9),
-            incidents: Vec::new(),
-            writes: None,
-            pages: vec![page(60, 70), page(20, 40), page(15, 25), page(10, 30)],
-            has_more: false,
-            unknown: Vec::new(),
-            left_out: BTreeSet::new(),
-        };
-
-        assert_eq!(time_with_pages(&view), Duration::from_secs(40));
-    }
 }

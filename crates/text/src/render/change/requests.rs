@@ -209,6 +209,10 @@ fn tanist_setting_sentence(name: &str, value: Option<&str>) -> String {
         (Some(PersonSetting::Token(person)), None) => {
             format!("revoke the token of {}", escape(&person.0))
         }
+        (Some(PersonSetting::Account(person)), Some(_)) => format!(
+            "bind the name {} to an account at the identity provider",
+            escape(&person.0)
+        ),
         (_, Some(value)) => format!("set {} of Tanist to {}", escape(name), escape(value)),
         (_, None) => format!("reset {} of Tanist", escape(name)),
     }

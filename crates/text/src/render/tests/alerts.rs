@@ -95,6 +95,11 @@ fn shows(text: &AlertText, expected: &Expect) {
 }
 
 const CRASHED: FailedBroker = FailedBroker {
+    loss: &tanist_model::answer::incident::AcksOneLoss {
+        deleted: None,
+        deleted_by_failback: None,
+        records_given_up: 0,
+    },
     broker: BrokerId(2),
     kind: FindingKind::BrokerCrashed,
     failures: 1,
@@ -155,7 +160,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         expect![[r#"
             b2 has crashed, and other brokers have taken over
             - The leadership of b2 is now with b3.
-            - Records lost? acks=all: none in this failover. acks=1: at least those that only b2 had.
+            - Records lost? acks=all: none in this failover. acks=1: any that only b2 had; the exact number is not known.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
             - Some partitions have no replica to spare. Do not stop another broker until this alert ends.
@@ -286,7 +291,7 @@ fn title_names_a_reassignment_that_waits_for_the_broker() {
         expect![[r#"
             b2 has crashed, and the reassignment of orders-0 waits for it
             - The leadership of b2 is now with b3.
-            - Records lost? acks=all: none in this failover. acks=1: at least those that only b2 had.
+            - Records lost? acks=all: none in this failover. acks=1: any that only b2 had; the exact number is not known.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
             - Until then, the reassignment of orders-0 cannot finish. To use another broker instead: kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional --reassignment-json-file FILE

@@ -126,9 +126,8 @@ async fn why_report_and_csv_name_who_approved() {
     let (reader, _folder) = reader_of(approved_failover()).await;
     let why = read_request("tanist why inc-4").unwrap();
     let why = reader
-        .answer(&why, None, DEFAULT_SESSION_TIMEOUT)
-        .await
-        .unwrap();
+        .answer(&why, None, DEFAULT_SESSION_TIMEOUT, NOW_MS)
+        .await;
     let period = Period::between(None, "2026-11-22T03:25".parse().ok(), NOW_MS);
     let report = reader
         .incidents(period, 10, NOW_MS, DEFAULT_SESSION_TIMEOUT)

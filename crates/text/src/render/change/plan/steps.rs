@@ -192,6 +192,13 @@ fn tanist_setting_change(name: &str, from: Option<&str>, to: Option<&str>) -> Te
             };
             return text!("{} {text}.", escape(&person.0));
         }
+        (None, Some(PersonSetting::Account(person))) => {
+            let text = match to {
+                Some(_) => "Only this account may sign in",
+                None => "The next account that signs in may do so",
+            };
+            return text!("{text} as {}.", escape(&person.0));
+        }
         (None, None) => "nothing in this version".to_owned(),
     };
 
