@@ -20,7 +20,7 @@ PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
 OTHER_KILLS := kill-among-150 kill-among-10000 kill-among-30000 kill-replicated kill-in-use kill-with-controller
 
 .PHONY: help setup lint test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
-	bench bench-applications bench-clients bench-lag bench-node bench-sim release dist dist-test clean
+	bench bench-applications bench-audit bench-clients bench-lag bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 18
@@ -108,6 +108,9 @@ bench-lag: release ## measures the noise between healthy followers, and failover
 	cargo build --locked --workspace
 	$(TARGET)/debug/tanist-lab bench-noise
 	$(TARGET)/debug/tanist-lab bench-lag --program $(TARGET)/release/tanist --runs 3
+
+bench-audit: release ## measures the commands that read a long audit log (minutes; needs 8 GB in TMPDIR)
+	tests/measurements/bench_audit.py $(TARGET)/release/tanist --publish
 
 bench-sim: release ## measures the simulator (minutes)
 	tests/measurements/bench_sim.py $(TARGET)/release/tanist
