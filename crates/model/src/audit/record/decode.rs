@@ -41,7 +41,7 @@ fn decode(
     };
 
     let mut record = match version {
-        format_12::VERSION => {
+        format_12::OLDEST_VERSION..=format_12::VERSION => {
             let mut tree: Value = parse(bytes)?;
             format_12::rewrite_record(&mut tree);
             serde_json::from_value(tree).map_err(unreadable)?

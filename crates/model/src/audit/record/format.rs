@@ -12,7 +12,10 @@ use super::AuditRecord;
 /// The newest version of the record format. A node stops at a record that it cannot read.
 pub const RECORD_VERSION: u16 = 2;
 
-const _: () = assert!(RECORD_VERSION != 12, "format 12 is older than format 1");
+const _: () = assert!(
+    !matches!(RECORD_VERSION, 10..=12),
+    "formats 10 to 12 are older than format 1"
+);
 
 /// The format of Tanist 0.1.0. Never raise it: people keep their audit logs for years. Data of the
 /// format before it is read as this version.

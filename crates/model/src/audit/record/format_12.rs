@@ -13,6 +13,10 @@ use super::format::{OLDEST_RECORD_VERSION, as_list, field_schema, item_schema, t
 /// The version that records and states of this format carry.
 pub const VERSION: u16 = 12;
 
+/// The builds of format 12 also read records from this version on, which only lack fields and
+/// variants.
+pub(super) const OLDEST_VERSION: u16 = 10;
+
 static RECORDS: LazyLock<Value> =
     LazyLock::new(|| parse(include_str!("../../../../../proto/records-12.json")));
 static STATE: LazyLock<Value> =
@@ -215,7 +219,7 @@ fn rewrite_type(name: &str, value: &mut Value) {
 
 fn rewrite_version(value: &mut Value, field: &str) {
     if let Some(version) = value.get_mut(field)
-        && *version == VERSION
+        && (OLDEST_VERSION..=VERSION).any(|old| *version == old)
     {
         *version = OLDEST_RECORD_VERSION.into();
     }
