@@ -9,6 +9,7 @@ import contextlib
 import gzip
 import hashlib
 import json
+import os
 import re
 import shutil
 import socket
@@ -124,6 +125,7 @@ def measure(tanist: str, failovers: int, folder: Path) -> tuple[Cells, Cells]:
     """Returns the column of a node, and that of a file."""
     node, export, backup = Node(tanist, folder), folder / "export.ndjson", folder / "backup"
     write_backup(node, export, write_export(export, failovers), backup)
+    os.sync()
     questions = {
         "`audit list`": ["audit", "list"],
         "`why b1`": ["why", "b1"],
