@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::sync::mpsc;
+use std::{io, thread};
 
 use super::AuditError;
 use super::history::HistoryError;
@@ -17,6 +18,9 @@ use tanist_model::basics::chain::{ChainHead, ChainedRecord, sha256};
 use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, RecordIndex};
 use tanist_model::basics::time::LogTime;
 use tanist_model::kafka::metadata::PartitionSet;
+
+/// How far the check of an export may be ahead of its index.
+const QUEUED_LINES_MAX: usize = 256;
 
 /// An export with its index.
 #[derive(Debug)]
@@ -69,19 +73,19 @@ impl ExportFile {
             gaps: Vec::new(),
         };
 
-        let mut line_end = 0;
+        // A second thread builds the index, so that it adds little to the time of the check.
+        let (sender, receiver) = mpsc::sync_channel(QUEUED_LINES_MAX);
         let mut indexed = Ok(());
-        let lines = lines.inspect(|line| {
-            if let Ok(line) = line {
-                line_end += line.len() as u64;
-                if indexed.is_ok() {
-                    indexed = export.add(line, line_end);
+        let check = thread::scope(|scope| {
+            scope.spawn(|| indexed = export.add_all(receiver));
+            let lines = lines.inspect(move |line| {
+                if let Ok(line) = line {
+                    // The thread ends at an unreadable record, and the check goes on without it.
+                    drop(sender.send(line.clone()));
                 }
-                line_end += 1;
-            }
-        });
-
-        let check = verify_export(lines, None)?;
+            });
+            verify_export(lines, None)
+        })?;
         let ExportCheck::Good { header, head, gaps } = &check else {
             return Ok((export, check));
         };
@@ -103,6 +107,16 @@ impl ExportFile {
             end: after,
             reason: AuditGapReason::Expired,
         }
+    }
+
+    fn add_all(&mut self, lines: mpsc::Receiver<Vec<u8>>) -> Result<(), ExportFileError> {
+        let mut line_start = 0;
+        for line in lines {
+            let line_end = line_start + line.len() as u64;
+            self.add(&line, line_end)?;
+            line_start = line_end + 1;
+        }
+        Ok(())
     }
 
     /// Adds a line that ends at this offset to the index, if it has a record.
