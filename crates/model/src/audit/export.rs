@@ -127,6 +127,10 @@ pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
 /// Returns the index, the hash and the bytes of the record in a line. It does not parse the record,
 /// so it is much faster than [`from_line`], and is enough for an export that has been verified.
 pub fn split_line(line: &[u8]) -> Result<(ChainHead, &[u8]), LineError> {
+    if line.trim_ascii().is_empty() {
+        return Err(LineError("that line is empty"));
+    }
+
     let rest = line
         .strip_prefix(b"{\"hash\":\"")
         .ok_or(LineError("it does not open with a hash"))?;
@@ -355,6 +359,10 @@ pub fn verify_export(
 }
 
 fn read_header(line: &[u8]) -> Result<ExportHeader, String> {
+    if line.ends_with(b"\r") {
+        return Err("its line ends were changed to CR LF, which `dos2unix` undoes".to_owned());
+    }
+
     let header = from_canonical_bytes::<ExportHeader>(line).map_err(|error| error.to_string())?;
     if header.format != FORMAT {
         return Err(format!("its format is {:?}, not {FORMAT:?}", header.format));
@@ -425,6 +433,20 @@ mod tests {
         check(|_| {}, Some(7), "intact: 7 records");
         check(|_| {}, Some(3), "intact: 7 records");
         check(|lines| lines.truncate(1), None, "intact: 0 records");
+    }
+
+    #[test]
+    fn changes_by_an_editor_are_named() {
+        check(
+            |lines| lines.iter_mut().for_each(|line| line.push(b'\r')),
+            None,
+            "not an audit export: its line ends were changed to CR LF",
+        );
+        check(
+            |lines| lines.push(Vec::new()),
+            None,
+            "broken: record 8 should stand in line 9, but that line is empty",
+        );
     }
 
     #[test]
