@@ -416,7 +416,7 @@ mod tests {
     #[test]
     fn followers_that_run_but_are_not_in_sync_are_named() {
         let expected = "1 partition of t1 refuses writes with acks=all since 02:46:50 UTC, \
-            because b2 and b3 are not in sync with b1. If this lasts, check their disks and the \
+            because b2 and b3 have not caught up with b1. If this lasts, check their disks and the \
             network between them.";
         let metadata_views = [
             "p0 led b1 of 1,2,3 isr 1,2,3 min 2",

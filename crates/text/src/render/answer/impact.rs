@@ -164,7 +164,6 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
     let since = since_wall_ms
         .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
         .unwrap_or_default();
-    let is = |count: usize| if count == 1 { "is" } else { "are" };
     let (cause, mut next): (String, Text) = match (down.len(), followers.len()) {
         (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
             let brokers = join_and(leaders);
@@ -192,11 +191,12 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
                 text!(" If this lasts, check the disk and the network of {brokers}."),
             )
         }
+        // The followers can still be in the ISR, so this does not say "not in sync".
         (0, count) => (
             format!(
-                ", because {} {} not in sync with {}",
+                ", because {} {} not caught up with {}",
                 join_and(followers),
-                is(count),
+                if count == 1 { "has" } else { "have" },
                 join_and(leaders)
             ),
             " If this lasts, check their disks and the network between them.".into(),
