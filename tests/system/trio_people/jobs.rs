@@ -17,6 +17,7 @@ async fn do_jobs(nodes: &TestTrio, id: u8, jobs: &[Job<'_>]) {
     let mut mistakes = Vec::new();
     let mut check = |asked: &str, answer: &str, words: &[&str]| {
         println!("$ {asked}\n{answer}");
+        let answer = Vec::from_iter(answer.split_whitespace()).join(" ");
         let missing = words.iter().filter(|word| !answer.contains(**word));
         mistakes
             .extend(missing.map(|word| format!("{word:?} is missing in the answer to {asked}")));
@@ -189,7 +190,7 @@ async fn ask_while_followers_are_cut_off(
             let status = Vec::from_iter(status.split_whitespace()).join(" ");
             let forecast = nodes.run_command(follower, &["whatif", "b1"]).await.stdout;
 
-            (status.contains("because writes to b1 wait for the followers")
+            (status.contains("because b2 and b3 have not caught up with b1")
                 && forecast.contains("no writes already"))
             .then_some(())
         },
@@ -203,7 +204,7 @@ async fn ask_while_followers_are_cut_off(
             (
                 ask("is everything all right?"),
                 ("status", json!({})),
-                &["NOW: ", name, "writes to b1 wait"],
+                &["NOW: ", name, "not caught up with b1"],
             ),
             (
                 ask("may I restart b1?"),
