@@ -85,10 +85,17 @@ async fn has_found(testbed: &AutoTestbed, loaded: &LoadedTopic, kinds: &[Finding
             .any(|broker| *broker != VICTIM && title.contains(&broker.to_string()))
     };
 
+    // If no reading shows the cause, an alert names both ends.
+    let names_both_ends = |title: &str| {
+        kinds.contains(&FindingKind::WritesStuck)
+            && title.contains(&format!("writes to {VICTIM} wait for"))
+    };
+
     for entry in &records {
         // An alert of the case before can end during this one.
         if let Body::Alert { alert } = &entry.record.body
             && !alert.is_over
+            && !names_both_ends(&alert.title)
         {
             assert!(!names_other(&alert.title), "{entry:?}");
         }
