@@ -19,7 +19,7 @@ use tanist_model::failover::observation::{
     ClientTraffic, LOG_END_OFFSET_INTERVAL, MetadataLagState, Reachability,
 };
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::metadata::{ClusterMetadata, PartitionWithTopic};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionWithTopic};
 use tanist_observe::partition_health::FreshFailures;
 
 /// The trio leader's view of the cluster at one moment, from which `blocked` later finds the
@@ -42,6 +42,10 @@ pub(super) struct Sighting {
     /// For each partition whose writes wait for followers, when that wait began according to the
     /// offsets.
     waits_since: BTreeMap<PartitionId, Timestamp>,
+    /// The brokers from or to which most nodes see no replication, with the start of that. It is
+    /// `None` once the trio leader's own offsets have shown a wait, which is more exact. A failover
+    /// can end the wait before they do.
+    reported_waits: BTreeMap<BrokerId, Option<Timestamp>>,
     incidents: BTreeMap<BrokerId, (IncidentId, FindingKind)>,
     /// Leaders whose writes are stuck because of a follower. The leader's incident counts the
     /// blocked partitions, but the outage names the follower as the cause.
@@ -151,6 +155,7 @@ impl Sighting {
             troubled,
             failed_at,
             waits_since,
+            reported_waits: reported_waits(&incidents, context, snapshot, previous),
             healthy_leaders: incidents
                 .iter()
                 .filter(|(_, (_, kind))| *kind == FindingKind::WritesStuck)
@@ -169,6 +174,7 @@ impl Sighting {
             && self.failures == other.failures
             && self.troubled == other.troubled
             && self.waits_since == other.waits_since
+            && self.reported_waits == other.reported_waits
             && self.incidents == other.incidents
     }
 
@@ -237,7 +243,8 @@ impl Sighting {
                 continue;
             };
 
-            let waits_since = self.waits_since.get(id).copied();
+            let reported = self.reported_waits_in(partition).map(|(_, since)| since);
+            let waits_since = self.waits_since.get(id).copied().or(reported.min());
             let since = partition
                 .isr
                 .iter()
@@ -288,6 +295,20 @@ impl Sighting {
         all
     }
 
+    /// Returns the brokers for which a partition's writes wait according to the other nodes alone.
+    fn reported_waits_in(
+        &self,
+        partition: &Partition,
+    ) -> impl Iterator<Item = (BrokerId, Timestamp)> {
+        self.reported_waits.iter().filter_map(|(broker, since)| {
+            let (_, kind) = self.incidents.get(broker)?;
+            let is_awaited = partition.isr.len() > 1
+                && partition.isr.contains(broker)
+                && kind.lacks_followers() == (partition.leader == Some(*broker));
+            is_awaited.then_some((*broker, (*since)?))
+        })
+    }
+
     fn has_only_rough_signs(&self, broker: BrokerId, writes_wait: bool) -> bool {
         let is_found_late = matches!(
             self.incidents.get(&broker),
@@ -307,7 +328,9 @@ impl Sighting {
         // `outlook` ignores a crashed follower, because Kafka drops it from the ISR within seconds.
         // But writes wait for that follower until then, so check for it here.
         let has_dead_member = partition.isr.iter().any(|member| failures.is_down(*member));
-        if outlook.now.accepts_writes() && !has_dead_member && !self.waits_since.contains_key(id) {
+        let reported = Vec::from_iter(self.reported_waits_in(partition).map(|(broker, _)| broker));
+        let writes_wait = self.waits_since.contains_key(id) || !reported.is_empty();
+        if outlook.now.accepts_writes() && !has_dead_member && !writes_wait {
             return None;
         }
 
@@ -321,6 +344,7 @@ impl Sighting {
             .filter(|replica| partition.isr.contains(replica) || !outlook.settled.accepts_writes())
             .collect();
         brokers.extend(failures.not_fetching.get(id).into_iter().flatten());
+        brokers.extend(reported);
 
         let runs =
             |broker: &BrokerId| self.metadata.is_active(*broker) && !failures.is_down(*broker);
@@ -349,6 +373,45 @@ impl Sighting {
             || running < partition.min_isr(topic).unwrap_or(1);
         Some((brokers, is_beyond_help))
     }
+}
+
+/// See [`Sighting::reported_waits`].
+fn reported_waits(
+    incidents: &BTreeMap<BrokerId, (IncidentId, FindingKind)>,
+    context: &StepContext<'_>,
+    snapshot: &Snapshot,
+    previous: Option<&Sighting>,
+) -> BTreeMap<BrokerId, Option<Timestamp>> {
+    let mut waits = BTreeMap::new();
+    for (broker, (_, kind)) in incidents {
+        if !matches!(
+            kind,
+            FindingKind::FollowersCutOff | FindingKind::SlowFollower
+        ) {
+            continue;
+        }
+
+        let mut ages = Vec::from_iter(snapshot.reports.values().filter_map(|received| {
+            let gray = received.report.brokers.get(broker)?.gray_failure?;
+            (gray.kind == *kind).then(|| gray.lasts.saturating_add(received.age))
+        }));
+        ages.sort_unstable_by(|one, other| other.cmp(one));
+        let Some(age) = ages.get(snapshot.voters.len() / 2) else {
+            continue;
+        };
+
+        let readings = context.observations.tracker.readings();
+        let is_seen = readings
+            .partitions_that_wait()
+            .any(|waiting| waiting.leader == *broker || waiting.followers.contains(broker));
+        // A new trio leader leaves a wait to the account of the earlier one.
+        let since = previous.filter(|_| !is_seen).and_then(|previous| {
+            let known = previous.reported_waits.get(broker).copied();
+            known.unwrap_or(Some(context.now.at.minus(*age)))
+        });
+        waits.insert(*broker, since);
+    }
+    waits
 }
 
 /// Returns the time since the last sign of life of a broker that has just begun to fail.
