@@ -19,7 +19,7 @@ use tanist_model::change::plan::{
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::{DecidedAction, Decision};
-use tanist_model::failover::plan::{Action, Origin, Plan};
+use tanist_model::failover::plan::{Action, Move, Origin, Plan};
 use tanist_model::kafka::metadata::has_same_brokers;
 
 use super::kafka_requests::SentRequest;
@@ -145,9 +145,9 @@ impl Checks {
         }
     }
 
-    /// Checks the order of changes. Only a demotion may overtake a change that has begun, and only
-    /// if that change has no reassignments left. The overtaken change must not elect the demoted
-    /// broker afterwards.
+    /// Checks the order of changes. Only a demotion may overtake a change that has begun. The
+    /// overtaken change must not elect the demoted broker afterwards, unless it removes the replica
+    /// of the only other leader.
     pub(super) fn check_passing(
         &self,
         scene: Scene<'_>,
@@ -175,7 +175,14 @@ impl Checks {
 
         let is_demotion =
             |change: &Change| matches!(change.plan.request, ChangeRequest::Demote { .. });
-        let elected = plan.elections().map(|moved| moved.new_leader).collect();
+        let has_no_other_leader = |moved: &&Move| {
+            let planned = change.plan.replica_changes();
+            planned
+                .filter(|planned| moved.partitions.contains(&planned.partition))
+                .any(|planned| moved.leader.is_some_and(|old| !planned.to.contains(&old)))
+        };
+        let elections = plan.elections().filter(|moved| !has_no_other_leader(moved));
+        let elected = elections.map(|moved| moved.new_leader).collect();
         let demoted = &decision.snapshot.constraints.demoted & &elected;
         for (other_id, other) in state.changes.iter().filter(|(other, _)| **other != id) {
             let has_demoted = other.began.is_some() || other.status == ChangeStatus::Done;
@@ -190,10 +197,7 @@ impl Checks {
                 && other.has_begun()
                 && moves_partitions(&other)
                 && !is_demotion(other);
-            let mut remaining = other.plan.steps.iter().skip(other.steps_done.into());
-            let has_reassignments_left =
-                remaining.any(|step| matches!(step, ChangeStep::Reassign { .. }));
-            if is_passed && (!is_demotion(change) || has_reassignments_left) {
+            if is_passed && !is_demotion(change) {
                 scene.fail("9", Some(node), format!("{id} passes {other_id}"))?;
             }
         }
@@ -213,7 +217,13 @@ impl Checks {
         self.count_check("S9");
         let lost = match step {
             ChangeStep::Reassign { partitions } if !self.may_remove_replicas(&sent.permit.plan) => {
-                let is_shorter = |change: &&ReplicaChange| change.to.len() < change.from.len();
+                // A change may add the new replicas first, and remove the old ones later.
+                let planned = self.change_of(&sent.permit.plan).map(|own| &own.moved);
+                let is_shorter = |change: &&ReplicaChange| {
+                    let mut planned = planned.into_iter().flatten();
+                    let own = planned.find(|own| own.partition == change.partition);
+                    change.to.len() < own.unwrap_or(change).from.len()
+                };
                 let lost = partitions.iter().find(is_shorter);
                 lost.map(|change| {
                     format!(
@@ -277,11 +287,15 @@ impl Checks {
             .try_for_each(|removed| self.on_replica_lost(scene, removed))
     }
 
-    fn may_remove_replicas(&self, plan: &Plan) -> bool {
+    fn change_of(&self, plan: &Plan) -> Option<&RequestedChange> {
         let Origin::Change { change, .. } = &plan.origin else {
-            return false;
+            return None;
         };
-        let request = self.changes.get(change).map(|change| &change.request);
+        self.changes.get(change)
+    }
+
+    fn may_remove_replicas(&self, plan: &Plan) -> bool {
+        let request = self.change_of(plan).map(|change| &change.request);
         matches!(
             request,
             Some(ChangeRequest::Replicas { .. } | ChangeRequest::Undo { .. })
