@@ -120,7 +120,10 @@ impl Rejections {
                 *approvals_needed == 0
             }
             ChangeRecord::Approved { .. } => true,
-            ChangeRecord::StatusChanged { status, .. } => *status == ChangeStatus::Running,
+            // A demotion that Tanist continues by itself is no new decision of a person.
+            ChangeRecord::StatusChanged { status, by, .. } => {
+                *status == ChangeStatus::Running && by.is_some()
+            }
             _ => false,
         };
 
