@@ -33,6 +33,7 @@ mod simulate;
 mod standard_output;
 mod test_alerts;
 mod token;
+mod wait;
 mod watch;
 
 use std::ffi::OsString;

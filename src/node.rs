@@ -698,6 +698,12 @@ fn controller_options(
         voters: settings.node_ids(),
         policy: settings.policy.clone(),
         replicas_min: settings.risks.replicas_min,
+        bootstrap_servers: settings
+            .kafka
+            .bootstrap_servers
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         listener: Listener::clients(),
         colocated_brokers: settings.node.shares_host_with.clone(),
         llm_review,

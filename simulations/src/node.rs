@@ -165,6 +165,7 @@ impl Machine {
                     timeout: REVIEW_TIMEOUT,
                 },
             },
+            bootstrap_servers: Vec::new(),
             isolate_after: setup.isolates.then_some(
                 if setup.injected == InjectedBug::IsolatesAtOnce {
                     Duration::ZERO

@@ -8,9 +8,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 
 use super::client::ApiEndpoint;
+use super::wait::status_of_goal;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
-use crate::command_language::respondent::Respondent as _;
+use crate::command_language::respondent::{Respondent as _, print};
 use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
@@ -29,7 +30,7 @@ const POLLS_MAX: u32 = 600;
 
 /// How many more times a command polls after the leaders seem to have stopped moving. That makes
 /// three seconds. A node's metadata can show the old leaders for a moment after a demotion has
-/// ended. If Tanist plans the demotion again, that takes a moment too.
+/// ended. If Tanist plans a promotion again, that takes a moment too.
 const METADATA_POLLS_MAX: u32 = 15;
 
 /// Waits until a demotion or promotion has ended or waits for something else, and writes how far it
@@ -52,17 +53,12 @@ pub(super) async fn follow_change(
     }
 
     let answer = await_result(node, change).await?;
-    let status = style.print(&answer, out)?;
-    let is_open = matches!(
-        &answer,
-        OperatorResponse::Change(view) if view.summary.status != ChangeStatus::Done
-    );
+    let status = print(node, &answer, style, out).await?;
 
-    // Scripts must notice that the leaders have not moved.
-    Ok(if status == ExitStatus::Yes && is_open {
-        ExitStatus::Held
-    } else {
-        status
+    // Scripts must notice if the leaders have not moved.
+    Ok(match &answer {
+        OperatorResponse::Change(view) => status_of_goal(&view.summary.status),
+        _ => status,
     })
 }
 

@@ -4,7 +4,6 @@ use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::time::MissedTickBehavior;
 
 use super::chat::{Prompt, ask, chat};
 use super::client::{ApiEndpoint, is_unavailable};
@@ -12,6 +11,7 @@ use super::demotion::{await_maintenance, follow_change};
 use super::export_range::{ExportRange, marked_header};
 use super::progress_bar::ProgressBar;
 use super::repeat::watch;
+use super::wait::{Wait, await_change};
 use super::{dry_run, mcp};
 use crate::command_language::address::AskError;
 use crate::command_language::arguments::{ExportPart, ListAmount, Listing, Query};
@@ -19,7 +19,7 @@ use crate::command_language::demotion::incident_to_undo;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::people::{create_token, token_request};
-use crate::command_language::respondent::Respondent;
+use crate::command_language::respondent::{Respondent, print, render};
 use crate::command_language::terminal;
 use tanist_change_planner::write_reassignment;
 use tanist_model::answer::replication::PartitionView;
@@ -32,14 +32,11 @@ use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::query::{PartitionPage, PartitionQuery, RestartCheck};
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render;
 use tanist_text::render::audit::audit_list::{
     CSV_HEADER, csv_missing_rows, csv_page, unreadable_text,
 };
 
 const RESTART_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a waiting restart check says what it waits for.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Sends the query and writes the answer to `out`.
 ///
@@ -51,7 +48,11 @@ pub(super) async fn run_query(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let answer = match query {
-        Query::Single(body) => return run_request(body, &mut node, style, out).await,
+        Query::Single(body) => return run_request(body, None, &mut node, style, out).await,
+        Query::AwaitChange { command, wait } => {
+            let body = RequestBody::Change(command);
+            return run_request(body, Some(wait), &mut node, style, out).await;
+        }
         Query::Failback(broker) => {
             let body = match incident_to_undo(&mut node, broker).await? {
                 Some(incident) => RequestBody::Undo { incident },
@@ -59,7 +60,7 @@ pub(super) async fn run_query(
                     brokers: [broker].into(),
                 })),
             };
-            return run_request(body, &mut node, style, out).await;
+            return run_request(body, None, &mut node, style, out).await;
         }
         Query::Alerts => match node.ask(&RequestBody::Status).await? {
             OperatorResponse::Status(view) => {
@@ -143,12 +144,14 @@ pub(super) async fn run_query(
         }
     };
 
-    style.print(&answer, out)
+    print(&mut node, &answer, style, out).await
 }
 
-/// Sends one request and writes its answer. If it demotes or promotes, waits for the leaders.
+/// Sends one request and writes its answer. Waits for its change up to `wait`. Without that, it
+/// waits only for the leaders of a demotion or a promotion.
 async fn run_request(
     body: RequestBody,
+    wait: Option<Duration>,
     node: &mut ApiEndpoint,
     style: OutputStyle,
     out: &mut (impl Write + Send),
@@ -161,6 +164,9 @@ async fn run_request(
     }
 
     match (&body, &answer) {
+        (_, OperatorResponse::Change(view)) if let Some((id, wait)) = view.summary.id.zip(wait) => {
+            await_change(node, id, wait, style, out).await
+        }
         (RequestBody::BeginMaintenance { brokers, .. }, OperatorResponse::Maintenance(_)) => {
             style.print(&answer, out)?;
             await_maintenance(node, brokers, style, out).await
@@ -170,7 +176,7 @@ async fn run_request(
         {
             follow_change(node, view, style, out).await
         }
-        _ => style.print(&answer, out),
+        _ => print(node, &answer, style, out).await,
     }
 }
 
@@ -292,32 +298,18 @@ async fn restart_check(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<OperatorResponse> {
-    let mut ticks = tokio::time::interval(RESTART_CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let started_at = ticks.tick().await;
-    let mut waited = Duration::ZERO;
-    let mut progress_due = Duration::ZERO;
+    let mut wait = Wait::begin(wait, RESTART_CHECK_INTERVAL, style.format).await;
     loop {
         let answer = node.ask(&RequestBody::RestartCheck(check)).await;
-        if wait <= waited || !may_change(&answer) {
+        if wait.is_over() || !may_change(&answer) {
             return Ok(answer?);
         }
 
-        if style.format == OutputFormat::Table && progress_due <= waited {
-            progress_due = waited.saturating_add(PROGRESS_INTERVAL);
-            let text = match &answer {
-                Ok(answer) => style.render(answer)?,
-                Err(error) => format!("{error}\n"),
-            };
-            write!(
-                out,
-                "{text}waiting for up to {} more\n\n",
-                render::duration(wait.saturating_sub(waited))
-            )?;
-            out.flush()?;
-        }
-
-        waited = ticks.tick().await.duration_since(started_at);
+        let progress = match &answer {
+            Ok(answer) => render(node, answer, style).await?,
+            Err(error) => format!("{error}\n"),
+        };
+        wait.pause(&progress, out).await?;
     }
 }
 

@@ -50,6 +50,7 @@ use people::PeopleArguments;
 use period::{PeriodArguments, exact_time};
 use sources::kafka_source;
 
+pub(super) use self::command::WaitArguments;
 pub use command::{
     Command, ExistingFiles, ExportPart, KafkaSource, ListAmount, Listing, Query, SetupArguments,
     Target, UsageError, WatchClusterArguments,
@@ -181,6 +182,8 @@ enum CommandArguments {
         /// Say why, for the audit log
         #[arg(long)]
         reason: Option<Reason>,
+        #[command(flatten)]
+        wait: WaitArguments,
     },
     /// Reject a plan or a change, or end a running change (moved partitions stay where they are)
     Reject {
@@ -319,6 +322,8 @@ enum CommandArguments {
         /// Tell your colleagues why. With house rules, the language model compares the plan with it
         #[arg(long)]
         reason: Option<Reason>,
+        #[command(flatten)]
+        wait: WaitArguments,
     },
     /// Fail back several brokers at once, after `tanist failover`
     #[command(hide = true)]
@@ -510,7 +515,7 @@ impl CommandArguments {
                 return Ok(Command::Simulate(arguments.into_simulation()));
             }
             Self::Audit(arguments) => return Ok(arguments.into_command(target)),
-            Self::Approve { id, reason } => Query::Single(id.approve(reason)),
+            Self::Approve { id, reason, wait } => wait.after(Query::Single(id.approve(reason)))?,
             Self::Reject { id, reason } => Query::Single(id.reject(reason)),
             Self::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
             Self::Plan(PlanArguments::Show { digest }) => {
@@ -596,8 +601,12 @@ impl CommandArguments {
                 broker,
             })),
             Self::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
-            Self::Change(arguments) => arguments.into_query(),
-            Self::Demote { arguments, reason } => propose(arguments.into(), reason),
+            Self::Change(arguments) => arguments.into_query()?,
+            Self::Demote {
+                arguments,
+                reason,
+                wait,
+            } => wait.after(propose(arguments.into(), reason))?,
             Self::Promote { arguments, reason } => propose(arguments.into(), reason),
             Self::Recover {
                 arguments,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use super::arguments::Query;
+use super::arguments::{Query, UsageError, WaitArguments};
 use super::demotion::{DemoteArguments, PromoteArguments};
 use super::recovery::RecoverArguments;
 use tanist_change_planner::read_reassignment;
@@ -31,6 +31,8 @@ pub(super) struct ChangeArguments {
     /// Tell your colleagues why. With house rules, the language model compares the plan with it
     #[arg(long, global = true)]
     reason: Option<Reason>,
+    #[command(flatten)]
+    wait: WaitArguments,
     #[command(subcommand)]
     command: ChangeSubcommand,
 }
@@ -151,15 +153,16 @@ struct BalanceArguments {
 }
 
 impl ChangeArguments {
-    pub(super) fn into_query(self) -> Query {
+    pub(super) fn into_query(self) -> Result<Query, UsageError> {
+        let wait = self.wait;
         let is_file = matches!(self.command, ChangeSubcommand::Export { .. })
             || self.dry_run == Some(DryRun::Reassignment);
         let command = self.into_command();
-        if is_file {
+        wait.after(if is_file {
             Query::Reassignment(command)
         } else {
             Query::Single(RequestBody::Change(command))
-        }
+        })
     }
 
     fn into_command(self) -> ChangeCommand {

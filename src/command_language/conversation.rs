@@ -476,7 +476,7 @@ pub(crate) async fn show(
         writeln!(out)?;
     }
 
-    out.write_all(style.render(&last)?.as_bytes())?;
+    super::respondent::print(session, &last, style, out).await?;
     // Do not list the other commands after advice, which has a numbered list of its own.
     if let (OperatorResponse::Interpreted(found), OutputFormat::Table) = (&answer, style.format)
         && !matches!(last, OperatorResponse::Advice(_))

@@ -20,7 +20,7 @@ pub enum ExitStatus {
     Usage = 2,
     /// The node or Kafka cannot be reached.
     Unreachable = 3,
-    /// Tanist's checks stopped the plan, or the plan waits for approval.
+    /// Tanist's checks stopped the plan, or it waits, for example for an approval.
     Held = 4,
     /// Tanist has no majority, or the node that answers knows no trio leader.
     NoQuorum = 5,
@@ -85,6 +85,8 @@ impl ExitStatus {
             OperatorResponse::Change(view) => match view.summary.status {
                 // A preview has no ID and waits for nothing.
                 ChangeStatus::AwaitingApproval { .. } if view.summary.id.is_some() => Self::Held,
+                _ if view.summary.is_held() => Self::Held,
+                _ if view.summary.status.is_fulfilled() => Self::Yes,
                 ChangeStatus::Expired
                 | ChangeStatus::OutOfDate { .. }
                 | ChangeStatus::Failed { .. } => Self::No,
@@ -151,8 +153,10 @@ impl ExitStatus {
 
     fn of_refusal(refusal: &RequestRefusal) -> Self {
         match refusal {
+            RequestRefusal::Change(why) if why.is_fulfilled() => Self::Yes,
             RequestRefusal::MissingRole { .. }
             | RequestRefusal::Change(_)
+            | RequestRefusal::ChangeRejected { .. }
             | RequestRefusal::Restart(_)
             | RequestRefusal::Expired { .. }
             | RequestRefusal::NotSuggested { .. }

@@ -1,10 +1,15 @@
 //! The interface for sending operators' requests. The command line sends them to a node over a
 //! connection, and the web page passes them to the node that serves it.
 
+use std::io::Write;
+
 use super::address::AskError;
+use super::exit::ExitStatus;
+use super::output::OutputStyle;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::RequestId;
 use tanist_model::operator::request::RequestBody;
+use tanist_text::actions::{for_cluster, lacks_cluster};
 
 pub(crate) fn request_id() -> RequestId {
     let (id, _) = uuid::Uuid::new_v4().as_u64_pair();
@@ -25,4 +30,32 @@ pub(crate) trait Respondent: Send {
         &mut self,
         body: &RequestBody,
     ) -> impl Future<Output = Result<OperatorResponse, AskError>> + Send;
+}
+
+/// Returns an answer as a command prints it. If it offers one of Kafka's own tools, this asks the
+/// node for the address of its cluster.
+pub(crate) async fn render(
+    node: &mut impl Respondent,
+    answer: &OperatorResponse,
+    style: OutputStyle,
+) -> Result<String, serde_json::Error> {
+    let text = style.render(answer)?;
+    if lacks_cluster(&text)
+        && let Ok(OperatorResponse::Status(status)) = node.ask(&RequestBody::Status).await
+    {
+        return Ok(for_cluster(&text, &status.bootstrap_servers));
+    }
+    Ok(text)
+}
+
+/// Writes an answer as [`render`] returns it, and returns its exit status.
+pub(crate) async fn print(
+    node: &mut impl Respondent,
+    answer: &OperatorResponse,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    let text = render(node, answer, style).await?;
+    out.write_all(text.as_bytes())?;
+    Ok(ExitStatus::of_answer(answer))
 }

@@ -80,6 +80,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<ConsensusEvent>) -> Sto
         colocated_brokers: BTreeSet::new(),
         llm_review: LlmReview::Off,
         isolate_after: None,
+        bootstrap_servers: Vec::new(),
         pause_file: PauseFile::Absent,
     };
 

@@ -21,6 +21,7 @@ use super::page::site::Site;
 use crate::command_language::assistant::{answer_text, is_refusal, tools};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::operator::request::RequestBody;
+use tanist_text::actions::{for_cluster, lacks_cluster};
 
 const INSTRUCTIONS: &str = "Tanist watches an Apache Kafka cluster, replaces failed leaders, and \
      changes topics. Begin with the tool `status`. If it finds nothing and one client still fails, \
@@ -129,13 +130,19 @@ impl<Node: AssistedNode> AssistantServer<Node> {
     async fn ask(&self, request: RequestBody, visitor: Option<Visitor>) -> Result<String, String> {
         let mut answer = self
             .0
-            .answer(request, visitor)
+            .answer(request, visitor.clone())
             .await
             .map_err(|error| format!("{error:#}"))?;
         if let OperatorResponse::Events(view) = &mut answer {
             view.keep_newest(EVENTS_MAX);
         }
-        let text = answer_text(&answer, ANSWER_BYTES_MAX);
+        let mut text = answer_text(&answer, ANSWER_BYTES_MAX);
+        if lacks_cluster(&text)
+            && let Ok(OperatorResponse::Status(status)) =
+                self.0.answer(RequestBody::Status, visitor).await
+        {
+            text = for_cluster(&text, &status.bootstrap_servers);
+        }
         if is_refusal(&answer) {
             Err(text)
         } else {

@@ -226,6 +226,9 @@ fn respond(answer: &OperatorResponse) -> Response {
         | OperatorResponse::NoQuorum { .. } => StatusCode::SERVICE_UNAVAILABLE,
         OperatorResponse::OutcomeUnknown
         | OperatorResponse::Refused(RequestRefusal::Unanswered) => StatusCode::GATEWAY_TIMEOUT,
+        OperatorResponse::Refused(RequestRefusal::Change(why)) if why.is_fulfilled() => {
+            StatusCode::OK
+        }
         OperatorResponse::Refused(_) | OperatorResponse::Superseded { .. } => StatusCode::CONFLICT,
         _ => StatusCode::OK,
     };

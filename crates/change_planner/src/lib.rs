@@ -13,6 +13,7 @@ mod progress;
 mod queue;
 mod reassignment;
 mod reassignment_file;
+mod recent_lags;
 mod recovery;
 mod replicas;
 mod retention;
@@ -21,7 +22,9 @@ pub mod tanist_settings;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod time_left;
 mod topics;
+mod traffic;
 mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,14 +33,18 @@ use std::sync::Arc;
 pub use self::advice::advise;
 use self::cluster::Cluster;
 pub use self::effect::{change_effect, may_undo_itself, measure};
-pub use self::progress::{NextStep, next_step};
+pub use self::progress::{NextStep, Progress, next_step};
 pub use self::queue::{
-    basis_holds, expected_replicas, missed_partitions, readings_after, reassignment_refusal,
+    basis_holds, expected_replicas, missed_partitions, plan_after, readings_after, start_refusal,
 };
 pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
+pub use self::recent_lags::RecentLags;
 pub use self::recovery::recovery_stop;
+pub use self::settings::unread_settings;
 pub(crate) use self::settings::{invalid_value, unknown_setting};
-pub use self::throttle::{ThrottleWatch, foreign_throttles, set_throttle};
+pub use self::throttle::{ThrottleWatch, foreign_throttles};
+pub use self::time_left::seconds_left;
+pub use self::traffic::{adjust_throttle, traffic_of_rates};
 pub use self::undo::{check_undo, drains};
 use tanist_balance::{Balance, Placement, PlacementRefusal, place_replicas};
 use tanist_failover::policy::Policy;
@@ -50,6 +57,7 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::metadata::{NamedPartitions, PartitionSet, Topic};
 use tanist_observe::applications::TopicsByGroup;
 use tanist_observe::readings::Readings;
@@ -76,8 +84,9 @@ pub struct PlannedWork {
     /// Brokers that are recovering from a failure. They get no leadership
     /// (`BrokerStatus::may_lead`).
     pub recovering: BTreeSet<BrokerId>,
-    /// Brokers that respond slowly. A demotion avoids them as new leaders.
-    pub slow: BTreeSet<BrokerId>,
+    /// The present cluster, as the scorer of new leaders needs it. A demotion is planned for this
+    /// cluster, because it does not wait for other changes.
+    pub snapshot: Option<Arc<Snapshot>>,
     /// Brokers that are down and may never return. Tanist advises to drain them.
     pub dead: BTreeSet<BrokerId>,
     /// Brokers that respond, although Kafka has fenced them. Tanist does not recover a partition
@@ -87,6 +96,9 @@ pub struct PlannedWork {
     pub orders_before_demotion: ReplicaOrders,
     /// For each broker, the partitions that have lost their replica on it during an open incident.
     pub lost_replicas: BTreeMap<BrokerId, PartitionSet>,
+    /// The settings that Tanist has changed so recently that the readings may not show it, oldest
+    /// first.
+    pub unread_settings: Vec<SettingChange>,
     /// The topics of each consumer group. Only the trio leader knows groups, and only those that it
     /// has the permission to describe.
     pub topics_by_group: Arc<TopicsByGroup>,

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::change::recovery::RecoveryProgress;
-use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::metadata::{ClusterMetadata, Partition, has_same_brokers};
+use tanist_model::kafka::metadata::{ClusterMetadata, Partition, PartitionSet, has_same_brokers};
 
 use crate::reassignment::is_throttle;
 
@@ -25,6 +25,17 @@ pub enum NextStep {
     Done,
 }
 
+/// What has happened since a change was planned, beyond what the metadata shows.
+#[derive(Debug, Clone, Default)]
+pub struct Progress {
+    /// How many steps Kafka has accepted.
+    pub steps_done: usize,
+    /// The partitions that have got their new replicas in addition to the old ones.
+    pub added_first: PartitionSet,
+    /// The brokers that must get no leadership, and stay last in the replica lists.
+    pub demoted: BTreeSet<BrokerId>,
+}
+
 /// How far Kafka is with the reassignment of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ReassignmentState {
@@ -33,17 +44,22 @@ enum ReassignmentState {
     Done,
 }
 
-/// Returns what a running change does next. `steps_done` counts the steps that Kafka has accepted.
+/// Returns what a running change does next.
 ///
 /// The metadata must be newer than Kafka's response to the last step. Otherwise that step is sent
 /// again, which does no harm. If somebody has cancelled a reassignment of the plan, it is sent
 /// again too. Partitions that somebody else has moved stay where they are.
 pub fn next_step(
     plan: &ChangePlan,
-    steps_done: usize,
+    so_far: &Progress,
     metadata: &ClusterMetadata,
     reassigning: &BTreeSet<PartitionId>,
 ) -> NextStep {
+    let Progress {
+        steps_done,
+        ref added_first,
+        ref demoted,
+    } = *so_far;
     let last_accepted = steps_done.saturating_sub(1);
     for (index, step) in plan.steps.iter().enumerate().skip(last_accepted) {
         let is_accepted = index < steps_done;
@@ -52,9 +68,9 @@ pub fn next_step(
                 let mut open = Vec::new();
                 let mut in_progress = 0_u32;
                 for change in partitions {
-                    match progress(change, metadata, reassigning) {
+                    match progress(change, added_first, metadata, reassigning) {
                         ReassignmentState::Open => {
-                            open.push(from_current_replicas(change, metadata))
+                            open.push(from_current_replicas(change, demoted, metadata))
                         }
                         ReassignmentState::Reassigning => {
                             in_progress = in_progress.saturating_add(1)
@@ -108,8 +124,12 @@ pub fn next_step(
             ChangeStep::MoveLeaders { partitions } => {
                 let open: Vec<ReplicaChange> = partitions
                     .iter()
-                    .filter(|change| !has_leader(change, &plan.request, metadata))
-                    .cloned()
+                    .filter(|change| change.to.first().is_some_and(|own| !demoted.contains(own)))
+                    .map(|change| ReplicaChange {
+                        to: with_demoted_last(&change.to, |own| demoted.contains(own)),
+                        ..change.clone()
+                    })
+                    .filter(|change| !has_leader(change, metadata))
                     .collect();
                 (!open.is_empty()).then_some(ChangeStep::MoveLeaders { partitions: open })
             }
@@ -146,6 +166,7 @@ pub fn next_step(
 
 fn progress(
     change: &ReplicaChange,
+    added_first: &PartitionSet,
     metadata: &ClusterMetadata,
     reassigning: &BTreeSet<PartitionId>,
 ) -> ReassignmentState {
@@ -159,8 +180,14 @@ fn progress(
 
     // Kafka lists old and new replicas until all new ones are in sync. If more replicas remain
     // although all wanted ones are in sync, somebody else has assigned them.
+    let is_added_first = added_first.contains(&change.partition);
+    let awaited = if is_added_first {
+        change.added().collect()
+    } else {
+        wanted.clone()
+    };
     let is_catching_up =
-        change.adds_replicas() && wanted.is_subset(&current) && !wanted.is_subset(&partition.isr);
+        change.adds_replicas() && wanted.is_subset(&current) && !awaited.is_subset(&partition.isr);
     // Kafka removes the old replicas only at the end of a reassignment. If they are gone and the
     // partition has lost its leader since, count the move as done. The partition may need a person,
     // and must not keep all other changes waiting.
@@ -171,7 +198,9 @@ fn progress(
         ReassignmentState::Done
     } else if is_catching_up || partition.reassigning || reassigning.contains(&change.partition) {
         ReassignmentState::Reassigning
-    } else if current == broker_set(&change.from) {
+    } else if current == broker_set(&change.from)
+        || (is_added_first && change.is_halfway(&partition.replicas))
+    {
         ReassignmentState::Open
     } else {
         ReassignmentState::Done
@@ -182,37 +211,34 @@ fn broker_set(replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
     replicas.iter().copied().collect()
 }
 
-/// Returns the change with `from` set to the partition's present replicas, because a failover may
-/// have reordered them since the plan was made.
-fn from_current_replicas(change: &ReplicaChange, metadata: &ClusterMetadata) -> ReplicaChange {
-    let current = metadata
-        .partitions
-        .get(&change.partition)
-        .map(|partition| partition.replicas.clone());
-    ReplicaChange {
-        from: current.unwrap_or_else(|| change.from.clone()),
-        ..change.clone()
+/// Returns the reassignment to send for a planned one. `from` has the partition's present replicas,
+/// because they may have been reordered since the plan was made.
+///
+/// If a later step elects another preferred leader, the present leader stays first until then.
+/// Kafka's own rebalance would otherwise elect the new one, without the guard.
+fn from_current_replicas(
+    change: &ReplicaChange,
+    demoted: &BTreeSet<BrokerId>,
+    metadata: &ClusterMetadata,
+) -> ReplicaChange {
+    let mut sent = change.clone();
+    sent.to = with_demoted_last(&change.to, |own| demoted.contains(own));
+    if let Some(partition) = metadata.partitions.get(&change.partition) {
+        sent.from.clone_from(&partition.replicas);
+        if change.from.first() != sent.to.first() {
+            sent.to.sort_by_key(|own| partition.leader != Some(*own));
+        }
     }
+    sent
 }
 
-fn has_leader(change: &ReplicaChange, request: &ChangeRequest, metadata: &ClusterMetadata) -> bool {
+fn has_leader(change: &ReplicaChange, metadata: &ClusterMetadata) -> bool {
     let Some(partition) = metadata.partitions.get(&change.partition) else {
         return true;
     };
 
-    if is_skipped(change, partition) {
-        return true;
-    }
-
-    // In a demotion, another follower can get the leadership if the planned one lags. So accept any
-    // leader that is not being demoted.
-    let mut wanted = change.to.clone();
-    if let ChangeRequest::Demote { brokers, .. } = request
-        && let Some(leader) = partition.leader.filter(|leader| !brokers.contains(leader))
-    {
-        wanted.sort_by_key(|replica| *replica != leader);
-    }
-    partition.replicas == wanted && partition.leader == wanted.first().copied()
+    is_skipped(change, partition)
+        || (partition.replicas == change.to && partition.leader.as_ref() == change.to.first())
 }
 
 /// Returns whether a step that moves leaders skips this partition, instead of waiting for it. It

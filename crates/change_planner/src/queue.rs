@@ -7,6 +7,8 @@ use std::sync::Arc;
 use super::cluster::Cluster;
 use super::reassignment::Costs;
 use super::undo::drained_brokers;
+use super::{PlannedWork, Planner, plan_change};
+use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep};
 use tanist_model::change::refusal::ChangeRefusal;
@@ -36,12 +38,40 @@ pub fn expected_replicas<'a>(
             .copied()
             .unwrap_or(&partition.replicas);
 
-        if is_reassigning || has_same_brokers(current, &change.from) {
+        if is_reassigning || has_same_brokers(current, &change.from) || change.is_halfway(current) {
             expected.insert(change.partition, &change.to);
         }
     }
 
     expected
+}
+
+/// Plans a request for the cluster as it will be after the `queued` plans, which are among `past`.
+///
+/// If only those plans are going to reach the request's goal, it is refused with the change to wait
+/// for. "Nothing to change" would tell a script that the goal holds now.
+pub fn plan_after(
+    queued: &[Arc<ChangePlan>],
+    request: &ChangeRequest,
+    readings: &Readings,
+    past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+    work: &PlannedWork,
+    policy: &Policy,
+) -> Result<ChangePlan, ChangeRefusal> {
+    let plan_for = |readings| plan_change(request, readings, past, work, policy);
+    let after = readings_after(queued, readings.clone());
+    let planned = plan_for(&after);
+    if planned != Err(ChangeRefusal::NothingToChange) {
+        return planned;
+    }
+
+    let same = queued.iter().find(|plan| plan.request == *request);
+    let awaited = same.or_else(|| queued.last().filter(|_| plan_for(readings) != planned));
+    let id = awaited.and_then(|awaited| past.iter().find(|(_, plan)| Arc::ptr_eq(plan, awaited)));
+    match id {
+        Some((change, _)) => Err(ChangeRefusal::NotEnded { change: *change }),
+        None => planned,
+    }
 }
 
 /// Returns the readings as they will be once these plans have been carried out.
@@ -191,12 +221,14 @@ pub fn missed_partitions(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<P
         .collect()
 }
 
-/// Checks the reassignments of a change again after it has waited. Returns a refusal if they would
-/// now fill a disk, or if Tanist has no metadata.
-pub fn reassignment_refusal(
+/// Checks a change again just before its first step, because it may have waited. Returns a refusal
+/// if its reassignments would now fill a disk, if its `min.insync.replicas` would now stop writes,
+/// or if Tanist has no metadata.
+pub fn start_refusal(
     plan: &ChangePlan,
     readings: &Readings,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+    policy: &Policy,
 ) -> Option<ChangeRefusal> {
     let cluster = match Cluster::new(readings, past) {
         Ok(cluster) => cluster,
@@ -207,5 +239,15 @@ pub fn reassignment_refusal(
         ChangeStep::Reassign { partitions } => Some(partitions),
         _ => None,
     });
-    Costs::new(&cluster).of(batches.map(Vec::as_slice), 1).err()
+    if let Err(why) = Costs::new(&cluster).of(batches.map(Vec::as_slice), 1) {
+        return Some(why);
+    }
+
+    let planner = Planner {
+        request: &plan.request,
+        cluster,
+        past,
+        policy,
+    };
+    planner.check_inherited_min_isr(plan).err()
 }

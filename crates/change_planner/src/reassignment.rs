@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::takes_small_move;
+use super::traffic::{rate_settings, traffic_of};
 use super::{
     Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_MOVE_BYTES, count, factor,
     min_isr,
@@ -18,7 +19,7 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS, ThrottledTraffic};
 use tanist_observe::readings::Disks;
 
 /// The most partitions in one batch of reassignments that add replicas. Such batches are small,
@@ -94,20 +95,25 @@ impl Planner<'_> {
 
         let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
         let throttle = preview.throttle_bytes_per_s;
-        let active = self.cluster.active_brokers();
+        let brokers = throttled_brokers(&batches, &self.cluster.active_brokers());
+        let rates = throttle.map(|catch_up| {
+            let traffic = traffic_of(additions(&batches), self.cluster.readings);
+            preview.traffic_bytes_per_s = traffic.values().flatten().copied().max().unwrap_or(0);
+            rate_settings(&brokers, &traffic, Some(catch_up))
+        });
 
         // The final step removes the throttle. Without a throttle, the plan still gets an empty
         // final step, which keeps a stopped change active until its reassignments are cancelled.
         let finally = (!batches.is_empty()).then(|| match throttle {
-            Some(_) => remove_throttle(&batches, &active),
+            Some(_) => remove_throttle(&batches, &brokers),
             None => ChangeStep::ChangeSettings {
                 settings: Vec::new(),
             },
         });
-        steps.extend(reassignment_steps(batches, throttle, &active));
+        steps.extend(reassignment_steps(batches, rates));
 
-        // A reassignment leaves the leadership with the old leader if that broker keeps its
-        // replica. So elect the new preferred leaders afterwards.
+        // A reassignment never moves the leadership: if it removes the leader's replica, another
+        // one takes over before it is sent. So elect the new preferred leaders afterwards.
         let late: Vec<ReplicaChange> = new_leaders
             .into_iter()
             .filter(|change| change.moves_replicas())
@@ -408,20 +414,18 @@ fn has_new_leader(change: &ReplicaChange) -> bool {
     change.from.first() != change.to.first()
 }
 
-/// Returns the batches as steps. With a throttle, the first step sets it.
+/// Returns the batches as steps. With a throttle, the first step sets its `rates`.
 fn reassignment_steps(
     batches: Vec<Vec<ReplicaChange>>,
-    throttle_bytes_per_s: Option<u64>,
-    active: &BTreeSet<BrokerId>,
+    rates: Option<Vec<SettingChange>>,
 ) -> Vec<ChangeStep> {
-    let Some(rate) = throttle_bytes_per_s else {
+    let Some(mut settings) = rates else {
         return batches
             .into_iter()
             .map(|partitions| ChangeStep::Reassign { partitions })
             .collect();
     };
 
-    let mut settings = broker_rates(&batches, active, Some(rate));
     let mut steps = Vec::new();
     let mut batches = batches.into_iter().peekable();
     while batches.peek().is_some() {
@@ -452,8 +456,8 @@ fn reassignment_steps(
     steps
 }
 
-fn remove_throttle(batches: &[Vec<ReplicaChange>], active: &BTreeSet<BrokerId>) -> ChangeStep {
-    let mut settings = broker_rates(batches, active, None);
+fn remove_throttle(batches: &[Vec<ReplicaChange>], brokers: &BTreeSet<BrokerId>) -> ChangeStep {
+    let mut settings = rate_settings(brokers, &ThrottledTraffic::new(), None);
     let topics: BTreeSet<TopicId> = additions(batches)
         .map(|change| change.partition.topic)
         .collect();
@@ -470,31 +474,16 @@ fn additions(batches: &[Vec<ReplicaChange>]) -> impl Iterator<Item = &ReplicaCha
         .filter(|change| change.adds_replicas())
 }
 
-/// Returns the settings that set the throttle rate on the brokers of these reassignments, or remove
-/// it if `rate` is `None`. Brokers that are not active are left out: they replicate nothing, and
-/// may not accept settings.
-fn broker_rates(
+/// Returns the brokers that get throttle rates for these reassignments. Brokers that are not active
+/// are left out: they replicate nothing, and may not accept settings.
+fn throttled_brokers(
     batches: &[Vec<ReplicaChange>],
     active: &BTreeSet<BrokerId>,
-    rate: Option<u64>,
-) -> Vec<SettingChange> {
-    let brokers: BTreeSet<BrokerId> = additions(batches)
+) -> BTreeSet<BrokerId> {
+    additions(batches)
         .flat_map(|change| change.from.iter().copied().chain(change.added()))
         .filter(|broker| active.contains(broker))
-        .collect();
-
-    let mut settings = Vec::new();
-    for broker in brokers {
-        for name in THROTTLE_RATES {
-            settings.push(SettingChange {
-                owner: SettingOwner::Broker(broker),
-                name: name.to_owned(),
-                from: None,
-                to: rate.map(|rate| rate.to_string()),
-            });
-        }
-    }
-    settings
+        .collect()
 }
 
 /// Adds the replicas of a batch to each topic's two lists of throttled replicas: those that may
@@ -557,7 +546,7 @@ impl<'a> Costs<'a> {
         }
     }
 
-    /// Returns the cost of these batches at a throttle of `rate` bytes per second. Refuses if a
+    /// Returns the cost of these batches if new replicas catch up at `rate` bytes per second. Refuses if a
     /// disk would become too full.
     pub(super) fn of<'b>(
         mut self,

@@ -48,6 +48,37 @@ impl Planner<'_> {
 
         self.check_owner(topic, &[OwnedField::ReplicationFactor(factor)])?;
 
+        let factors: BTreeSet<usize> = self
+            .cluster
+            .partitions_of(id)
+            .map(|(_, partition)| partition.replicas.len())
+            .collect();
+
+        let changes = self.factor_changes(partitions, wanted, |_, available| {
+            let is_more = factors
+                .last()
+                .is_some_and(|most| usize::from(available) > *most);
+            (available >= min_isr && is_more).then(|| replicas_request(topic, available, internal))
+        })?;
+        let mut plan = self.change_replicas(changes)?;
+        if let [only] = Vec::from_iter(factors).as_slice() {
+            plan.preview.old_factor = Some(super::factor(*only));
+        }
+        if found.internal {
+            plan.warnings.push(ChangeWarning::InternalTopic);
+        }
+
+        Ok(plan)
+    }
+
+    /// Returns the changes that give these partitions `wanted` replicas. For `nearest`, see
+    /// [`Self::no_place`].
+    pub(super) fn factor_changes(
+        &self,
+        partitions: Vec<(PartitionId, &Partition)>,
+        wanted: usize,
+        nearest: impl FnOnce(TopicId, u16) -> Option<ChangeRequest>,
+    ) -> Result<Vec<ReplicaChange>, ChangeRefusal> {
         let (growing, shrinking): (Vec<_>, Vec<_>) = partitions
             .into_iter()
             .partition(|(_, partition)| partition.replicas.len() < wanted);
@@ -58,19 +89,9 @@ impl Planner<'_> {
                 partitions: growing,
                 replication_factor: wanted,
             };
-            let current = self
-                .cluster
-                .partitions_of(id)
-                .map(|(_, partition)| partition.replicas.len())
-                .max()
-                .unwrap_or(0);
-
-            let placed = self.place(&placement).map_err(|why| {
-                self.no_place(why, |_, available| {
-                    let has_more = available >= min_isr && usize::from(available) > current;
-                    has_more.then(|| replicas_request(topic, available, internal))
-                })
-            })?;
+            let placed = self
+                .place(&placement)
+                .map_err(|why| self.no_place(why, nearest))?;
             changes.extend(replica_changes(placed));
             changes.sort_by_key(|change| change.partition);
         }
@@ -79,12 +100,7 @@ impl Planner<'_> {
             changes.push(self.without_followers(id, partition, wanted));
         }
 
-        let mut plan = self.change_replicas(changes)?;
-        if found.internal {
-            plan.warnings.push(ChangeWarning::InternalTopic);
-        }
-
-        Ok(plan)
+        Ok(changes)
     }
 
     /// Removes followers until the partition has `wanted` replicas: first those that are out of
@@ -144,6 +160,12 @@ impl Planner<'_> {
     }
 
     pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
+        // A drained broker that has left the cluster is unknown to Kafka.
+        let is_gone = !self.cluster.metadata.brokers.contains_key(&broker);
+        if is_gone && self.cluster.excluded.drained.contains(&broker) {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+
         self.cluster.check_broker(broker)?;
         self.check_leaders_for_drain(broker)?;
 

@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::ownership::OwnedField;
-use super::{Planner, factor};
+use super::reassignment::is_throttle;
+use super::throttle::READ_WITHIN;
+use super::{Planner, factor, setting_changes};
+use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{BrokerId, TopicId};
 use tanist_model::basics::input::TopicName;
 use tanist_model::basics::risk::Risk;
 use tanist_model::basics::similar::similar;
+use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{
     ChangePlan, ChangeStep, ChangeWarning, SettingChange, SettingOwner,
 };
@@ -23,6 +27,28 @@ use tanist_model::settings::topic::{
 };
 
 const SIMILAR_MAX: usize = 3;
+
+/// Returns the settings that these changes are about to set, or have set so recently that the
+/// readings may not show it.
+pub fn unread_settings<'a>(
+    changes: impl Iterator<Item = &'a Change>,
+    now: LogTime,
+) -> Vec<SettingChange> {
+    let recent = changes.filter(|change| match change.status {
+        ChangeStatus::Running => true,
+        _ => {
+            change.has_begun()
+                && change
+                    .ended_at
+                    .is_some_and(|at| now.since(at) < READ_WITHIN)
+        }
+    });
+    let settings = recent.flat_map(|change| setting_changes(&change.plan.steps));
+    settings
+        .filter(|setting| !is_throttle(&setting.name))
+        .cloned()
+        .collect()
+}
 
 impl Planner<'_> {
     pub(super) fn change_setting(
@@ -53,10 +79,11 @@ impl Planner<'_> {
         };
         Self::check_internal(topic, found, internal, intended)?;
 
-        let own = self.own_value(SettingOwner::Topic(id), name);
+        let owner = SettingOwner::Topic(id);
+        let mut own = self.own_value(owner, name);
         let is_same = to.is_some() && to == self.effective_value(id, name);
         if is_same || own.as_ref() == Some(&to) {
-            return Err(ChangeRefusal::NothingToChange);
+            own = Some(self.other_value_set_last(owner, name, &to)?);
         }
 
         self.check_owner(
@@ -169,8 +196,10 @@ impl Planner<'_> {
             }
         }
 
-        if own.as_ref() == Some(&to) && changes.len() == 1 {
-            return Err(ChangeRefusal::NothingToChange);
+        if own.as_ref() == Some(&to)
+            && let [only] = changes.as_mut_slice()
+        {
+            only.from = self.other_value_set_last(owner, name, &to)?;
         }
 
         let warnings = if own.is_none() {
@@ -179,6 +208,44 @@ impl Planner<'_> {
             Vec::new()
         };
         Ok(self.change_settings(changes, warnings))
+    }
+
+    /// Decides about a setting for which the readings show the wanted value `to` already. If Tanist
+    /// has set another value since they were taken, returns that value, and the request gets a plan.
+    fn other_value_set_last(
+        &self,
+        owner: SettingOwner,
+        name: &str,
+        to: &Option<String>,
+    ) -> Result<Option<String>, ChangeRefusal> {
+        let mut unread = self.cluster.work.unread_settings.iter();
+        let last = unread.rfind(|change| change.owner == owner && change.name == name);
+        match last {
+            Some(last)
+                if last.to != *to && self.own_value(owner, name) != Some(last.to.clone()) =>
+            {
+                Ok(last.to.clone())
+            }
+            _ => Err(ChangeRefusal::NothingToChange),
+        }
+    }
+
+    /// Refuses a plan if the `min.insync.replicas` that topics would inherit from the cluster stops
+    /// writes. The guard checks only a topic's own value, because it does not know which topics
+    /// have one.
+    pub(super) fn check_inherited_min_isr(&self, plan: &ChangePlan) -> Result<(), ChangeRefusal> {
+        for change in setting_changes(&plan.steps).filter(|change| change.name == MIN_ISR) {
+            let after = match (change.owner, &change.to) {
+                (SettingOwner::AllBrokers, to) => to.clone(),
+                (SettingOwner::Topic(_), None) => self.default_value(MIN_ISR),
+                _ => continue,
+            };
+            self.check_min_isr(change.owner, after.as_deref())
+                .map_err(|allowed| {
+                    invalid_value(MIN_ISR, after.as_deref().unwrap_or_default(), allowed)
+                })?;
+        }
+        Ok(())
     }
 
     /// Checks a new number for a broker setting against the present thread counts, segment sizes

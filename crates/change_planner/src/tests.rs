@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use expect_test::{Expect, expect};
 
-use self::clusters::{Cluster, show, topic};
+use self::clusters::{Cluster, next_of, show, topic};
 use super::throttle::READ_WITHIN;
 use super::*;
 use tanist_balance::{Balance, ReplicaMove};
@@ -838,7 +838,7 @@ fn drained_broker_stays_empty_until_it_is_returned() {
               t1 follower.replication.throttled.replicas -->-
           3000000000 bytes, 60 s, disk of b1 from 50 to 53 %, b1 moves 3000000000, leaders from 100 to 200 %, racks from 2 to 2
 
-        refused: NotDrained { broker: BrokerId(1) }
+        refused: NothingToChange
     "#]].assert_eq(&texts.join("\n"));
 }
 
@@ -889,12 +889,7 @@ fn returned_broker_gets_replicas_even_if_nothing_moves_back() {
     cluster.carry_out(plan);
     assert!(cluster.plan(&replicas(4)).is_ok());
 
-    assert_eq!(
-        cluster.plan(&back),
-        Err(ChangeRefusal::NotDrained {
-            broker: BrokerId(1)
-        })
-    );
+    assert_eq!(cluster.plan(&back), Err(ChangeRefusal::NothingToChange));
 }
 
 /// Returns a change that needs no approval.
@@ -1188,7 +1183,7 @@ fn added_partitions_are_done_only_when_metadata_shows_them() {
         count: PartitionCount::By(1),
     };
     let plan = cluster.plan(&request).unwrap();
-    let next = |cluster: &Cluster| next_step(&plan, 1, cluster.metadata(), &[].into());
+    let next = |cluster: &Cluster| next_of(&plan, 1, cluster.metadata());
     assert_eq!(next(&cluster), NextStep::Reassigning { partitions_left: 1 });
 
     cluster.finish(&plan.steps[0]);
@@ -1199,9 +1194,7 @@ fn added_partitions_are_done_only_when_metadata_shows_them() {
 fn cancelled_reassignments_begin_again_and_foreign_moves_stay() {
     let mut cluster = Cluster::parse(SMALL);
     let plan = cluster.plan(&replicas(3)).unwrap();
-    let next = |cluster: &Cluster, steps_done| {
-        next_step(&plan, steps_done, cluster.metadata(), &[].into())
-    };
+    let next = |cluster: &Cluster, steps_done| next_of(&plan, steps_done, cluster.metadata());
     assert!(matches!(
         next(&cluster, 0),
         NextStep::Send {
@@ -1264,10 +1257,10 @@ fn demotion_spreads_leaders_and_names_those_that_stay() {
         cluster,
         &request,
         &expect![[r#"
-        reversible
-          move leaders p0 1,2,3->2,3,1 p1 1,2,3->3,2,1 p2 1,2,3->2,3,1 p3 1,2,3->3,2,1 p5 1,2,3->3,2,1
-          warning: KeepsLeading { partitions: {"t1": {4}} }
-    "#]],
+            reversible
+              move leaders p0 1,2,3->2,3,1 p1 1,2,3->2,3,1 p2 1,2,3->2,3,1 p3 1,2,3->3,2,1 p5 1,2,3->3,2,1
+              warning: KeepsLeading { partitions: {"t1": {4}} }
+        "#]],
     );
 }
 

@@ -1,5 +1,5 @@
-//! Lowers the throttle rate of a reassignment while other replicas fall out of sync, and stops the
-//! reassignment if that does not help. Also finds the throttles that somebody else has set, before
+//! Lowers the rate at which new replicas catch up while other replicas fall out of sync, and stops
+//! the reassignment if that does not help. Also finds the throttles that somebody else has set, before
 //! a change replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,6 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, SettingChange, SettingOwner};
 use tanist_model::kafka::metadata::ClusterMetadata;
-use tanist_model::kafka::throttle::THROTTLE_RATES;
 use tanist_observe::readings::Readings;
 
 /// How long other replicas must be out of sync before the throttle rate of a reassignment is
@@ -23,8 +22,8 @@ const SLOWER_AFTER: Duration = Duration::from_secs(30);
 /// doubled, or before it begins again after a stop.
 const FASTER_AFTER: Duration = Duration::from_mins(5);
 
-/// The throttle rate is never lowered below the planned rate divided by this number. The new
-/// replicas of busy partitions would then never catch up, so the reassignment stops instead.
+/// The rate is never lowered below the planned rate divided by this number. If so slow a
+/// reassignment still disturbs other replicas, it stops.
 const LOWEST_SHARE: u64 = 8;
 
 /// How long the readings may still show a throttle after a change has removed it. Settings are read
@@ -61,8 +60,8 @@ impl ThrottleWatch {
         }
     }
 
-    /// Returns the throttle rate that should apply now, or `None` if the reassignment should stop.
-    /// `current` is the present rate.
+    /// Returns the rate at which new replicas should catch up now, or `None` if the reassignment
+    /// should stop. `current` is the present rate.
     pub fn next_rate(
         &mut self,
         now: Timestamp,
@@ -141,18 +140,6 @@ fn partitions_behind(
         .values()
         .filter(|brokers| !brokers.is_empty())
         .count()
-}
-
-/// Returns the step that sets a new throttle rate on all brokers that the plan throttles.
-pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
-    let settings = setting_changes(&plan.steps)
-        .filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()))
-        .map(|rate| SettingChange {
-            to: Some(bytes_per_s.to_string()),
-            ..rate.clone()
-        })
-        .collect();
-    ChangeStep::ChangeSettings { settings }
 }
 
 /// Returns the throttle settings that somebody else has set and that the plan would overwrite. Each

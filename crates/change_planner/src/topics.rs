@@ -141,9 +141,32 @@ impl Planner<'_> {
         partitions: u32,
         profile: TopicProfile,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        if self.cluster.topic(topic).is_ok() {
-            return Err(ChangeRefusal::TopicExists {
-                topic: topic.clone(),
+        let wanted: u16 = match profile {
+            TopicProfile::Standard | TopicProfile::Critical => 3,
+            TopicProfile::Scratch => 1,
+        };
+        let factor = wanted
+            .min(super::factor(self.cluster.usable_brokers().count()))
+            .max(1);
+        let min_isr = factor.saturating_sub(1).max(1);
+        let mut settings = BTreeMap::from([(MIN_ISR.to_owned(), min_isr.to_string())]);
+        if profile == TopicProfile::Critical {
+            settings.insert(UNCLEAN_ELECTIONS.to_owned(), "false".to_owned());
+        }
+
+        if let Ok((id, found)) = self.cluster.topic(topic) {
+            let existing = || self.cluster.partitions_of(id);
+            let is_as_requested = count(existing().count()) == partitions
+                && existing().all(|(_, own)| own.replicas.len() == usize::from(factor))
+                && found.min_isr == Some(min_isr)
+                && (profile != TopicProfile::Critical
+                    || self.effective_value(id, UNCLEAN_ELECTIONS).as_deref() == Some("false"));
+            return Err(if is_as_requested {
+                ChangeRefusal::NothingToChange
+            } else {
+                ChangeRefusal::TopicExists {
+                    topic: topic.clone(),
+                }
             });
         }
 
@@ -167,19 +190,6 @@ impl Planner<'_> {
                 limit,
                 nearest: Box::new(nearest),
             });
-        }
-
-        let wanted: u16 = match profile {
-            TopicProfile::Standard | TopicProfile::Critical => 3,
-            TopicProfile::Scratch => 1,
-        };
-        let factor = wanted
-            .min(super::factor(self.cluster.usable_brokers().count()))
-            .max(1);
-        let min_isr = factor.saturating_sub(1).max(1);
-        let mut settings = BTreeMap::from([(MIN_ISR.to_owned(), min_isr.to_string())]);
-        if profile == TopicProfile::Critical {
-            settings.insert(UNCLEAN_ELECTIONS.to_owned(), "false".to_owned());
         }
 
         let mut fields = vec![

@@ -105,15 +105,31 @@ impl Planner<'_> {
             return self.add_lost_replicas(broker, lost);
         }
 
-        let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan)))
-            .remove(&broker)
-            .ok_or(ChangeRefusal::NotDrained { broker })?;
+        let Some(drain) = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker)
+        else {
+            return self.return_again(broker);
+        };
         match self.undo(drain) {
             Err(
                 ChangeRefusal::NothingToChange
                 | ChangeRefusal::ChangedSince(_)
                 | ChangeRefusal::DiskWouldFill { .. },
             ) => Ok(self.plan(Risk::Reversible, Vec::new(), Vec::new())),
+            plan => plan,
+        }
+    }
+
+    /// Plans the return of a broker that is no longer drained: whatever an earlier return has left,
+    /// for example because it was stopped.
+    fn return_again(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
+        let drain = ChangeRequest::Drain { broker };
+        let mut past = self.past.iter();
+        let Some((drain, _)) = past.rfind(|(_, plan)| plan.request == drain) else {
+            return Err(ChangeRefusal::NotDrained { broker });
+        };
+
+        match self.undo(*drain) {
+            Err(ChangeRefusal::ChangedSince(_)) => Err(ChangeRefusal::NothingToChange),
             plan => plan,
         }
     }
@@ -181,7 +197,9 @@ impl Planner<'_> {
         let mut since = ChangedSince::default();
         let settings = self.old_settings(past, &mut since);
         let plan = if settings.is_empty() {
-            self.change_replicas(self.old_replicas(past, &mut since))
+            let mut changes = self.old_replicas(past, &mut since);
+            changes.extend(self.old_factor_of_new_partitions(past)?);
+            self.change_replicas(changes)
         } else {
             Ok(self.change_settings(settings, Vec::new()))
         };
@@ -196,6 +214,23 @@ impl Planner<'_> {
             }
             plan => plan,
         }
+    }
+
+    /// Returns the changes that give the old replication factor to the partitions which a topic has
+    /// got since `past` set another one.
+    fn old_factor_of_new_partitions(
+        &self,
+        past: &ChangePlan,
+    ) -> Result<Vec<ReplicaChange>, ChangeRefusal> {
+        let last = past.replica_changes().max_by_key(|moved| moved.partition);
+        let (Some(factor), Some(last)) = (past.preview.old_factor, last) else {
+            return Ok(Vec::new());
+        };
+
+        let partitions = self.cluster.partitions_of(last.partition.topic);
+        let new = partitions
+            .filter(|(id, own)| *id > last.partition && own.replicas.len() == last.to.len());
+        self.factor_changes(new.collect(), usize::from(factor), |_, _| None)
     }
 
     /// Returns the changes that restore the old values of the settings. Settings that somebody has
@@ -254,7 +289,15 @@ impl Planner<'_> {
 
             // While Kafka reassigns a partition, it lists both the old and the new replicas.
             // Include such a partition, so that the safety check refuses the plan.
-            if has_same_brokers(&partition.replicas, &change.to) || partition.reassigning {
+            let is_moved = has_same_brokers(&partition.replicas, &change.to);
+            // The change may have stopped after it had moved only the leadership.
+            let has_other_leader = has_same_brokers(&partition.replicas, &change.from)
+                && partition.replicas.first() != change.from.first()
+                && change
+                    .from
+                    .first()
+                    .is_some_and(|own| !change.to.contains(own));
+            if is_moved || has_other_leader || partition.reassigning {
                 old.push(ReplicaChange {
                     partition: id,
                     from: partition.replicas.clone(),

@@ -10,9 +10,8 @@ use super::event::{Effect, OperationId, PauseFile};
 use super::observations::Observations;
 use super::planning::{NewPlan, PlanningJob, PlanningSubject, RequestSender};
 use super::state::State;
-use tanist_change_planner::{PlannedWork, plan_change, readings_after};
+use tanist_change_planner::{PlannedWork, plan_after};
 use tanist_failover::policy::{Mode, Policy};
-use tanist_failover::votes::is_slower_than_most;
 use tanist_model::answer::change::ChangeWait;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{BrokerId, ControllerId, Digest, Listener, NodeId};
@@ -52,6 +51,8 @@ pub struct ControllerOptions {
     pub policy: Policy,
     /// How many replicas partitions should have. It matters only for advice.
     pub replicas_min: u32,
+    /// The addresses for the commands of Kafka's own tools that answers and alerts offer.
+    pub bootstrap_servers: Vec<String>,
     /// The listener through which this node observes the brokers.
     pub listener: Listener,
     /// Brokers on the same host as this node. The node does not vote on whether they have failed.
@@ -191,12 +192,11 @@ impl StepContext<'_> {
     pub(super) fn plan_now(&mut self, request: &ChangeRequest) -> NewPlan {
         let work = self.planned_work(Some(request));
         let state = self.state;
-        let readings = self.observations.tracker.readings();
-        let readings = readings_after(&state.queued_plans(), readings.clone());
 
-        plan_change(
+        plan_after(
+            &state.queued_plans(),
             request,
-            &readings,
+            self.observations.tracker.readings(),
             &state.past_changes(),
             &work,
             &self.options.policy,
@@ -212,12 +212,9 @@ impl StepContext<'_> {
             Some(request) if request.is_recovery() => {
                 work.fenced_but_running = fenced_but_running(&self.assemble());
             }
-            Some(ChangeRequest::Demote { .. }) => {
-                let snapshot = self.assemble();
-                let brokers = snapshot.metadata.brokers.keys().copied();
-                work.slow = brokers
-                    .filter(|broker| is_slower_than_most(*broker, &snapshot, &self.options.policy))
-                    .collect();
+            // The undo of a promotion is a demotion.
+            Some(ChangeRequest::Demote { .. } | ChangeRequest::Undo { .. }) => {
+                work.snapshot = Some(Arc::new(self.assemble()));
             }
             _ => {}
         }

@@ -10,6 +10,7 @@
 //! snapshot (invariant 9). The numbered invariants are in `ARCHITECTURE.md`, and the numbered
 //! decisions in `docs/internals/decisions`.
 
+mod isr_wait;
 mod lag_read;
 mod loss_count;
 pub(super) mod verification;
@@ -20,13 +21,16 @@ use std::time::Duration;
 use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
+use isr_wait::IsrWait;
 use lag_read::LagRead;
 use loss_count::LossCount;
 use tanist_failover::guard::{LossBudget, recheck};
 use tanist_failover::timing::{CANARY_TIMEOUT, REPLICATED_WITHIN};
+use tanist_model::audit::change::ChangeStatus;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ChangeStage;
 use tanist_model::failover::broker_status::BrokerStatus;
 use tanist_model::failover::decision::Decision;
 use tanist_model::failover::fast_failover::OpenRequest;
@@ -117,6 +121,8 @@ pub(super) struct PlanExecution {
     /// The read of log end offsets that precedes the next step. `None` if it has not begun, or if
     /// the step needs none.
     lag_read: Option<LagRead>,
+    /// The replicas for which the phase `AwaitingIsr` waits.
+    isr_wait: Option<IsrWait>,
     loss_budget: LossBudget,
     loss_count: LossCount,
     /// The brokers whose follower replication throttle was known to be below their traffic when the
@@ -144,6 +150,8 @@ enum ExecutionPhase {
     /// this time. The other steps wait until `failover/canary.rs` has judged whether followers
     /// fetch from the broker.
     AwaitingCanary(Timestamp),
+    /// The elections of a change are verified, and not all members of their ISRs have applied them.
+    AwaitingIsr,
     /// The next step waits until Raft has committed the audit record that gives the plan a new time
     /// limit.
     AwaitingExtension,
@@ -203,6 +211,7 @@ impl PlanExecution {
             suspected_at,
             delays_a_failover: false,
             lag_read: None,
+            isr_wait: None,
             known_throttles: decision
                 .snapshot
                 .exhausted_throttles
@@ -237,6 +246,7 @@ impl PlanExecution {
                 self.count_loss(context, since, due_at)
             }
             ExecutionPhase::ReadingLag => self.continue_after_lag_read(context),
+            ExecutionPhase::AwaitingIsr => self.continue_after_isr(context),
             ExecutionPhase::AwaitingCanary(since) => self.continue_after_canary(context, since),
             // This plan has moved its busiest partitions, and the failover of another broker waits.
             // The busy partitions of that broker matter more than the idle ones that are left here.
@@ -481,6 +491,19 @@ impl PlanExecution {
             return self.intent_expired(context, step.number);
         }
 
+        // A person has paused or ended the change since this plan began.
+        if let Origin::Change {
+            change,
+            stage: ChangeStage::Step(_),
+            ..
+        } = self.plan.origin
+            && let Some(change) = context.state.changes.get(&change)
+            && change.status != ChangeStatus::Running
+        {
+            let status = StepStatus::NotSent(NotSentReason::PreconditionFailed);
+            return self.stop(context, step.number, status);
+        }
+
         if self.lag_read.is_none() {
             self.lag_read = LagRead::begin(context, &self.plan, step, &self.loss_budget);
             if self.lag_read.is_some() {
@@ -667,8 +690,16 @@ impl PlanExecution {
         context: &mut StepContext<'_>,
         missing: &MissingEffects,
     ) -> Option<Body> {
+        let verified_before = self.steps_verified;
         self.mark_verified();
         self.retract_refused(missing);
+        if let Origin::Change { .. } = self.plan.origin {
+            let outcomes = self.step_outcomes.iter().skip(verified_before);
+            let sent = outcomes.filter_map(|outcome| {
+                Some((find_step(&self.plan, outcome.step)?, &outcome.status))
+            });
+            self.isr_wait = IsrWait::begin(context, sent);
+        }
 
         let status = self.recovering_broker(context);
         if status.and_then(BrokerStatus::unpassed_canary).is_some() {
@@ -688,6 +719,26 @@ impl PlanExecution {
                 }));
             self.phase = ExecutionPhase::AwaitingCanary(context.now.at);
             return None;
+        }
+
+        self.continue_after_isr(context)
+    }
+
+    /// Continues a plan whose sent steps are verified, once the ISRs have applied them. If that takes
+    /// too long, the remaining steps are left to a later plan.
+    fn continue_after_isr(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        if let Some(mut wait) = self.isr_wait.take()
+            && !self.must_give_way()
+            && !wait.has_ended(context)
+        {
+            if context.now.at.since(wait.began_at) < LATE_METADATA_TIMEOUT {
+                self.isr_wait = Some(wait);
+                self.phase = ExecutionPhase::AwaitingIsr;
+                return None;
+            }
+            if self.next_step().is_some() {
+                return Some(self.give_way());
+            }
         }
 
         if self.next_step().is_none() {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tanist_change_planner::{PlannedWork, advise, plan_change, readings_after};
+use tanist_change_planner::{PlannedWork, advise, plan_after, readings_after};
 use tanist_dry_run::what_if::{self, ClusterSnapshot};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::advice::AdviceView;
@@ -106,16 +106,18 @@ impl PlanningJob {
 
     /// Makes the plan. This takes seconds in a large cluster.
     pub fn run(self) -> FinishedJob {
-        let readings = readings_after(&self.queued, self.readings);
+        let queued = &self.queued;
         let past = &self.past;
         let work = &self.work;
         let policy = &self.policy;
 
         let planned = match self.subject {
             PlanningSubject::Change(request) => {
-                Planned::Change(plan_change(&request, &readings, past, work, policy).map(Arc::new))
+                let plan = plan_after(queued, &request, &self.readings, past, work, policy);
+                Planned::Change(plan.map(Arc::new))
             }
             PlanningSubject::Advice => {
+                let readings = readings_after(queued, self.readings);
                 Planned::Advice(advise(&readings, past, work, policy, self.replicas_min))
             }
             PlanningSubject::WhatIf(cluster, question) => {

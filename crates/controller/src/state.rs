@@ -233,6 +233,7 @@ impl State {
         self.drop_expired();
         let impossible = self.impossible_transition(&record);
         self.apply_record(&record);
+        self.outdate_restart_check(&record);
         self.update_incident(record.incident, |incident| incident.cost.note(&record));
         if let Some((by, request)) = operator_request(&record.body) {
             self.remember_request(by, request);
@@ -271,10 +272,14 @@ impl State {
         is_paused_by_nodes: bool,
         now: LogTime,
     ) -> ActiveConstraints {
+        let active = self.changes.values().filter(|change| change.is_active());
         ActiveConstraints {
             paused: self.operator_pause.is_some() || is_paused_by_nodes,
             maintenance: self.active_maintenance(now),
             demoted: self.demotions.keys().copied().collect(),
+            added_first: active
+                .flat_map(|change| change.added_first.iter())
+                .collect(),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
             brokers: self.brokers.clone(),
             isolation: None,
@@ -657,6 +662,7 @@ impl State {
         }
 
         let plan = &intent.plan;
+        self.note_moves_for_demotions(plan, outcome);
         if let Origin::Change { change, stage, .. } = plan.origin {
             return self.finish_change_step(at, change, stage, plan, outcome);
         }

@@ -13,6 +13,7 @@ mod remove;
 mod restore;
 mod silent;
 mod steps;
+mod successors;
 
 #[cfg(test)]
 mod tests;
@@ -20,13 +21,15 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
+pub use self::choose::kafka_accepts;
+use self::choose::{LeaderChoices, Target, choose_leaders, led_by, records_at_risk};
 pub use self::isolate::plan_isolation;
 use self::remove::{Removal, Removals};
 use self::restore::restore;
 pub use self::restore::{is_all_restored, is_stable, write_rate};
 pub(super) use self::silent::plan_after_fence;
 use self::steps::{PartitionMove, StepBuilder, original_orders};
+pub use self::successors::{LeaderMoves, moves_away_from, moves_before_removal, plan_leader_moves};
 use super::detect::BrokerHealth;
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;
@@ -736,18 +739,6 @@ pub fn plan_undo(
         snapshot,
         policy,
     )
-}
-
-/// Returns a plan that gives partitions the replica lists in `orders`, and elects the first replica
-/// of each. Each list must contain the same brokers as the partition has now. Returns the same
-/// errors as [`plan_failback`].
-pub fn plan_leader_moves(
-    origin: Origin,
-    orders: &[OriginalAssignment],
-    snapshot: &Snapshot,
-    policy: &Policy,
-) -> Result<Plan, NoPlan> {
-    restore(origin, orders, snapshot, policy)
 }
 
 /// The parts of a plan that its digest covers: everything that changes Kafka or undoes a change.

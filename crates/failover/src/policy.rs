@@ -238,9 +238,10 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ChangePolicy {
-        /// How much each broker may send and receive per second while a change moves replicas.
-        /// Tanist uses less while other replicas fall behind. A change that moves less than 100 MB
-        /// has no limit. Lower it if clients become slower during a change.
+        /// How much each broker may send and receive per second so that new replicas catch up, on
+        /// top of the traffic of the moved partitions. Tanist uses less while other replicas fall
+        /// behind. A change that moves less than 100 MB has no limit. Lower it if clients become
+        /// slower during a change.
         #[serde(rename = "throttle_bytes_per_s")]
         throttle: Bytes, default Bytes(50_000_000),
             within Bytes(1_000_000)..=Bytes(100_000_000_000);

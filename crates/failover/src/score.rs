@@ -4,6 +4,8 @@
 //! failed broker, with the followers' log end offsets. It takes the candidate with the lowest
 //! score, and the finished plan goes to the guard.
 //!
+//! A planned move, such as a demotion or a drain, uses the same scores (`plan/successors.rs`).
+//!
 //! A replica that breaks a hard rule, such as being in the ISR, gets an [`Ineligible`] reason
 //! instead of a score. A score keeps all its parts, and [`Score::key`] says in which order they
 //! count. A broker's load grows with each partition that the plan gives it, so the partitions
@@ -135,8 +137,27 @@ impl<'a> LeaderScorer<'a> {
     /// Prepares the scoring for one plan that replaces the `failed` brokers. They must all be in
     /// one rack.
     pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
-        let metadata = snapshot.metadata.as_ref();
         let failed_rack = failed_rack(&failed, snapshot, policy);
+        Self::replacing(failed, failed_rack, snapshot, policy)
+    }
+
+    /// Prepares the scoring for a planned move that takes the leadership from the `leaving`
+    /// brokers. They have not failed, so the other brokers of their racks get no penalty.
+    pub fn for_planned_move(
+        leaving: BTreeSet<BrokerId>,
+        snapshot: &'a Snapshot,
+        policy: &'a Policy,
+    ) -> Self {
+        Self::replacing(leaving, None, snapshot, policy)
+    }
+
+    fn replacing(
+        failed: BTreeSet<BrokerId>,
+        failed_rack: Option<(&Rack, FailedRack)>,
+        snapshot: &'a Snapshot,
+        policy: &'a Policy,
+    ) -> Self {
+        let metadata = snapshot.metadata.as_ref();
         let brokers: BTreeMap<BrokerId, BrokerCandidate> = metadata
             .brokers
             .keys()
@@ -216,6 +237,60 @@ impl<'a> LeaderScorer<'a> {
         }
 
         self.compare_logs(&results, partition, load.records_per_s)
+    }
+
+    /// Scores a replica as the successor of a leader that still works.
+    ///
+    /// That leader's log keeps growing, so offsets from different moments cannot be compared. The
+    /// lag is the one that the guard counts: what the follower lacked just after a reading of the
+    /// leader. The guard also reads both again before the election, and rules on the age of the
+    /// metadata. So neither a missing offset nor old metadata rules a replica out here.
+    pub fn score_successor(
+        &self,
+        id: &PartitionId,
+        partition: &Partition,
+        broker: BrokerId,
+        load: PartitionLoad,
+    ) -> Candidate {
+        let leader = partition.leader;
+        let missing =
+            leader.and_then(|leader| self.snapshot.missing_records_of(id, leader, broker));
+        let result = match self.brokers.get(&broker) {
+            _ if !partition.isr.contains(&broker) => Err(Ineligible::NotInIsr),
+            None => Err(Ineligible::NotActive),
+            // Only a failure is worth the risk of a suspected broker.
+            Some(candidate) if candidate.promotion == Promotion::LastResort => {
+                Err(Ineligible::Suspected)
+            }
+            // Its failback decides when a broker that has just failed leads again.
+            Some(_)
+                if self.snapshot.outage(broker).is_some()
+                    && self.snapshot.may_lead(broker) == Eligibility::NotPreferred =>
+            {
+                Err(Ineligible::FailedBroker)
+            }
+            Some(candidate) => candidate.ineligible.map_or(Ok(candidate), Err),
+        };
+
+        let result = result.map(|candidate| {
+            let position = partition.replicas.iter().position(|own| *own == broker);
+            let lag = match missing {
+                Some(missing) if missing.lags_beyond_limit() => Lag::Behind,
+                Some(_) => Lag::WithinNoise,
+                None => Lag::Unknown,
+            };
+            Score {
+                lag,
+                ..self.score(candidate, load, position.unwrap_or_default())
+            }
+        });
+        Candidate {
+            broker,
+            lag_records_max: result.ok().and(missing).map(|missing| missing.lag_records),
+            result: result.map_or_else(CandidateResult::Ineligible, CandidateResult::Score),
+            rack: None,
+            partitions_led: 0,
+        }
     }
 
     /// Compares the log end offsets of a partition's replicas, and adds the lag to each score.

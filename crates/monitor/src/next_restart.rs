@@ -1,8 +1,8 @@
 //! Decides what a rolling restart does next: which brokers or controller to restart, and whether
 //! their restart command may run now.
 //!
-//! The whole cluster must be healthy first. Then [`Monitor::restart_check`] judges each broker, as
-//! it does for scripts.
+//! The whole cluster must be healthy first. Then each broker is judged as [`Monitor::restart_check`]
+//! does for scripts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -174,7 +174,7 @@ impl Monitor {
                 }
                 KafkaProcess::Controller(_) => {}
                 KafkaProcess::Broker(broker) => {
-                    let check = self.restart_check(
+                    let check = self.check_cluster(
                         RestartCheck {
                             broker,
                             interruption,

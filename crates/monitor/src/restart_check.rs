@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use super::Monitor;
 use super::replication::LagReader;
-use tanist_model::answer::change::{ChangeSummary, ChangeWait};
 use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact, TopicCounts};
 use tanist_model::answer::replication::{LAGGING_AFTER, Lag};
 use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
 use tanist_model::answer::status::{BrokerView, PlanState, Quorum, StatusView};
-use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::restart::Interruption;
+use tanist_model::change::restart::{Interruption, KafkaProcess, RestartPhase};
 use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, PartitionWithTopic};
 use tanist_model::operator::query::RestartCheck;
 use tanist_observe::forecast::Consequence;
@@ -53,6 +51,32 @@ impl Monitor {
     /// no unless the metadata was read after `asked_at`. Log end offsets that are older than
     /// `log_end_offset_age_max` are ignored.
     pub fn restart_check(
+        &self,
+        check: RestartCheck,
+        status: &StatusView,
+        asked_at: Timestamp,
+        now: Timestamp,
+        log_end_offset_age_max: Duration,
+    ) -> RestartCheckView {
+        let mut view = self.check_cluster(check, status, asked_at, now, log_end_offset_age_max);
+
+        // The command of a rolling restart may itself ask about its broker.
+        let process = KafkaProcess::Broker(check.broker);
+        if let Some(restart) = status.restart.as_ref().filter(|own| !own.has_ended())
+            && !matches!(
+                restart.processes.get(&process),
+                Some(RestartPhase::CommandRuns { .. })
+            )
+        {
+            let by = restart.by.clone();
+            view.reasons.push(RestartObjection::RollingRestart { by });
+            view.may_restart = false;
+        }
+        view
+    }
+
+    /// Like [`Self::restart_check`], for the rolling restart itself.
+    pub(super) fn check_cluster(
         &self,
         check: RestartCheck,
         status: &StatusView,
@@ -232,17 +256,11 @@ fn running_work(status: &StatusView) -> Vec<RestartObjection> {
         .filter(|plan| plan.state == PlanState::InFlight);
     reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
 
-    // Leave out the changes that wait for another change: they have not begun to move data.
-    let is_reassigning = |change: &&ChangeSummary| {
-        change.status == ChangeStatus::Running
-            && !matches!(change.waits, Some(ChangeWait::OtherChange(_)))
-            && change.reassigning.is_some_and(|(left, _)| left > 0)
-    };
     reasons.extend(
         status
             .changes
             .iter()
-            .filter(is_reassigning)
+            .filter(|change| change.is_reassigning())
             .filter_map(|change| {
                 Some(RestartObjection::Reassigning {
                     change: change.id?,
@@ -394,6 +412,7 @@ mod tests {
     use super::*;
     use crate::tests::monitor_at;
     use tanist_failover::fixture::{hidden_payroll_on, offsets_reading, partition};
+    use tanist_model::answer::change::{ChangeSummary, ChangeWait};
     use tanist_model::answer::status::BrokerView;
     use tanist_model::basics::ids::{ChangeId, IncidentId, Offset};
     use tanist_model::change::request::ChangeRequest;

@@ -29,6 +29,25 @@ use tanist_model::operator::request::RequestBody;
 /// How many partitions a list shows by default.
 pub const LISTED_PARTITIONS: u32 = 20;
 
+/// How the commands for Kafka's own tools name the cluster, until [`for_cluster`] has completed them.
+const ANY_CLUSTER: &str = "--bootstrap-server KAFKA:9092";
+
+/// Returns whether a text has a command that [`for_cluster`] must complete.
+pub fn lacks_cluster(text: &str) -> bool {
+    text.contains(ANY_CLUSTER)
+}
+
+/// Puts a node's `bootstrap.servers` into the commands for Kafka's own tools, so that they run when
+/// pasted. A simulated node has none.
+pub fn for_cluster(text: &str, servers: &[String]) -> String {
+    if servers.is_empty() {
+        return text.to_owned();
+    }
+
+    let option = format!("--bootstrap-server {}", shell_word(&servers.join(",")));
+    text.replace(ANY_CLUSTER, &option)
+}
+
 /// Offers a command without a request that a button could send. This is for commands of other
 /// programs, and for those that the reader must complete.
 pub fn command(command: impl Into<String>) -> Text {
@@ -44,6 +63,14 @@ pub fn reassign_by_hand() -> Text {
         "kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
          --reassignment-json-file FILE",
     )
+}
+
+/// Offers Kafka's own command for removing a stopped broker from the cluster.
+pub fn unregister(broker: BrokerId) -> Text {
+    command(format!(
+        "kafka-cluster.sh unregister --bootstrap-server KAFKA:9092 --id {}",
+        broker.0
+    ))
 }
 
 /// Offers Kafka's own command for removing the replication throttle of these topics. The command

@@ -140,6 +140,15 @@ impl Text {
         text
     }
 
+    /// Completes the commands for Kafka's own tools. See [`for_cluster`](crate::actions::for_cluster).
+    pub fn name_cluster(&mut self, servers: &[String]) {
+        for part in &mut self.parts {
+            if let Part::Action(action) = part {
+                action.command = crate::actions::for_cluster(&action.command, servers);
+            }
+        }
+    }
+
     /// Changes the words before the first action.
     pub fn map_start(&self, change: impl FnOnce(&str) -> String) -> Self {
         match self.parts.as_slice() {

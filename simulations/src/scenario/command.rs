@@ -116,6 +116,8 @@ pub enum ChangeAction {
     Pause,
     Resume,
     Undo,
+    /// Undoes the change before the newest one.
+    UndoPrevious,
 }
 
 impl fmt::Display for ChangeAction {
@@ -140,6 +142,7 @@ impl fmt::Display for ChangeAction {
             Self::Pause => f.write_str("pause"),
             Self::Resume => f.write_str("resume"),
             Self::Undo => f.write_str("undo"),
+            Self::UndoPrevious => f.write_str("undo previous"),
         }
     }
 }

@@ -305,6 +305,7 @@ fn parse_change<'a>(
         ["reject", rest @ ..] => (ChangeAction::Reject, rest),
         ["pause", rest @ ..] => (ChangeAction::Pause, rest),
         ["resume", rest @ ..] => (ChangeAction::Resume, rest),
+        ["undo", "previous", rest @ ..] => (ChangeAction::UndoPrevious, rest),
         ["undo", rest @ ..] => (ChangeAction::Undo, rest),
         other => return Err(error(other.first().copied().unwrap_or_default())),
     })

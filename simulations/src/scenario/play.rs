@@ -821,13 +821,11 @@ fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
 
 /// Returns the request for an action, or `None` if its topic or the newest change does not exist.
 fn change_command(world: &World, action: &ChangeAction, reason: Reason) -> Option<ChangeCommand> {
-    let newest = || {
-        world
-            .state_of(world.leader()?)?
-            .changes
-            .last_key_value()
-            .map(|(id, _)| *id)
+    let from_newest = |skipped: usize| {
+        let changes = &world.state_of(world.leader()?)?.changes;
+        changes.keys().nth_back(skipped).copied()
     };
+    let newest = || from_newest(0);
     let request = match action.clone() {
         ChangeAction::Replicas(topic, count) => ChangeRequest::Replicas {
             topic: find_topic(world, &topic)?.1,
@@ -869,6 +867,9 @@ fn change_command(world: &World, action: &ChangeAction, reason: Reason) -> Optio
             scope: broker.map_or(RecoveryScope::All, RecoveryScope::Broker),
         },
         ChangeAction::Undo => ChangeRequest::Undo { change: newest()? },
+        ChangeAction::UndoPrevious => ChangeRequest::Undo {
+            change: from_newest(1)?,
+        },
         ChangeAction::Approve => {
             return Some(ChangeCommand::Approve {
                 change: newest()?,

@@ -173,6 +173,11 @@ pub enum KafkaSource {
 pub enum Query {
     /// A request with one answer.
     Single(RequestBody),
+    /// Send a command about a change, and wait up to `wait` until the goal of the change holds.
+    AwaitChange {
+        command: ChangeCommand,
+        wait: Duration,
+    },
     /// Promote this broker, or undo its incident.
     Failback(BrokerId),
     /// Print the open alerts.
@@ -206,6 +211,34 @@ pub enum Query {
     SingleFailures(WhatIf),
     /// Write a snapshot into this file.
     Snapshot { file: PathBuf, anonymous: bool },
+}
+
+/// The option with which a script waits for a change.
+#[derive(Debug, Clone, Copy, Args)]
+pub(in crate::command_language) struct WaitArguments {
+    /// Wait up to this long until the change is done, for example 2h (exit status 0 means that its
+    /// goal holds)
+    #[arg(long, global = true, value_name = "TIME", value_parser = humantime::parse_duration)]
+    wait: Option<Duration>,
+}
+
+impl WaitArguments {
+    /// Returns the query, with the wait if there is one.
+    pub(in crate::command_language) fn after(self, query: Query) -> Result<Query, UsageError> {
+        match (self.wait, query) {
+            (None, query) => Ok(query),
+            (
+                Some(wait),
+                Query::Single(RequestBody::Change(
+                    command @ (ChangeCommand::Propose { .. }
+                    | ChangeCommand::Approve { .. }
+                    | ChangeCommand::Resume { .. }
+                    | ChangeCommand::Show { .. }),
+                )),
+            ) => Ok(Query::AwaitChange { command, wait }),
+            (Some(_), _) => Err(UsageError::NothingToWaitFor),
+        }
+    }
 }
 
 /// A list that changes all the time.
@@ -251,6 +284,8 @@ pub enum UsageError {
     NoCluster,
     #[error("correct or unset the environment variable TANIST_SERVER: {0}")]
     ServerVariable(String),
+    #[error("--wait needs a change to wait for: use it to request, approve, resume or show one")]
+    NothingToWaitFor,
     /// The question of `tanist why` is not clear.
     #[error(transparent)]
     Question(#[from] QuestionError),

@@ -156,6 +156,7 @@ fn status(observations: &[Fact]) -> StatusView {
         colocated_brokers: BTreeSet::new(),
         llm_review: LlmReview::Off,
         isolate_after: None,
+        bootstrap_servers: Vec::new(),
         pause_file: PauseFile::Absent,
     };
 

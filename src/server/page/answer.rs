@@ -54,7 +54,9 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
         }
         OperatorResponse::NotFound(_)
         | OperatorResponse::Refused(
-            RequestRefusal::AlreadyApproved { .. } | RequestRefusal::OwnRequest { .. },
+            RequestRefusal::AlreadyApproved { .. }
+            | RequestRefusal::OwnRequest { .. }
+            | RequestRefusal::ChangeRejected { .. },
         ) => {
             vec![refusal(site, &parts::full_sentence(&text), attempt, false)]
         }

@@ -313,7 +313,9 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
                 reason: Reason::to_fill_in(),
             });
             html! {
-                (with_reason(visitor, &pause, "/change/pause/reason", "Pause"))
+                @if summary.is_reassigning() {
+                    (with_reason(visitor, &pause, "/change/pause/reason", "Pause"))
+                }
                 (reject(visitor, change, "End"))
             }
         }
@@ -321,21 +323,22 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
             (button(ChangeCommand::Resume { change }, "Continue", true))
             (reject(visitor, change, "End"))
         },
-        ChangeStatus::Done if can_be_undone(&summary.request) => button(
-            ChangeCommand::preview(ChangeRequest::Undo { change }),
-            "Undo",
-            false,
-        ),
-        ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }
-            if summary.replaced_by.is_none() =>
-        {
-            button(
-                ChangeCommand::preview(summary.request.clone()),
-                "Try again",
-                false,
-            )
+        status => {
+            let has_stopped = matches!(
+                status,
+                ChangeStatus::Expired
+                    | ChangeStatus::OutOfDate { .. }
+                    | ChangeStatus::Failed { .. }
+            );
+            html! {
+                @if has_stopped && !status.is_fulfilled() && summary.replaced_by.is_none() {
+                    (button(ChangeCommand::preview(summary.request.clone()), "Try again", false))
+                }
+                @if summary.has_had_effect() && can_be_undone(&summary.request) {
+                    (button(ChangeCommand::preview(ChangeRequest::Undo { change }), "Undo", false))
+                }
+            }
         }
-        _ => html! {},
     }
 }
 

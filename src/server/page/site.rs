@@ -23,6 +23,7 @@ use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::PartitionQuery;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_text::actions::for_cluster;
 use tanist_text::render;
 
 /// Answers a request with the code that also answers the command line.
@@ -242,7 +243,8 @@ impl FramedPage {
     /// Returns the whole page as HTML. The page's script gets live updates from `address`. With
     /// `None`, the page is not updated.
     pub(super) fn html(&self, address: Option<&str>) -> String {
-        frame::html(&self.page, &self.status, &self.site, address).into_string()
+        let html = frame::html(&self.page, &self.status, &self.site, address);
+        for_cluster(&html.into_string(), &self.status.bootstrap_servers)
     }
 
     /// Returns everything that can change, one element each.
@@ -255,7 +257,7 @@ impl FramedPage {
         frame
             .iter()
             .chain(&page.parts)
-            .map(|part| part.clone().into_string())
+            .map(|part| for_cluster(&part.0, &status.bootstrap_servers))
             .collect()
     }
 }

@@ -126,6 +126,7 @@ impl Node {
                 colocated_brokers: BTreeSet::new(),
                 llm_review: LlmReview::Off,
                 isolate_after: None,
+                bootstrap_servers: Vec::new(),
                 pause_file: PauseFile::Absent,
             },
             State::default(),

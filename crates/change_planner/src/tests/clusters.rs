@@ -29,6 +29,19 @@ pub(super) struct Cluster {
     past: BTreeMap<ChangeId, Arc<ChangePlan>>,
 }
 
+/// Returns the next step of a plan while Kafka lists no reassignment.
+pub(super) fn next_of(
+    plan: &ChangePlan,
+    steps_done: usize,
+    metadata: &ClusterMetadata,
+) -> NextStep {
+    let so_far = crate::Progress {
+        steps_done,
+        ..Default::default()
+    };
+    next_step(plan, &so_far, metadata, &[].into())
+}
+
 pub(super) fn topic(name: &str) -> TopicName {
     name.parse().unwrap()
 }
@@ -54,6 +67,7 @@ impl Cluster {
         let maintenance = snapshot.constraints.maintenance.clone();
         let work = PlannedWork {
             maintenance,
+            snapshot: Some(Arc::new(snapshot.clone())),
             ..PlannedWork::default()
         };
 
@@ -209,13 +223,13 @@ impl Cluster {
     pub(super) fn carry_out(&mut self, plan: ChangePlan) -> ChangeId {
         let mut steps_done = 0;
         loop {
-            match next_step(&plan, steps_done, self.metadata(), &[].into()) {
+            match next_of(&plan, steps_done, self.metadata()) {
                 NextStep::Send { index, step } => {
                     assert!(steps_done <= index, "step {index} was already done");
                     self.begin(&step);
                     steps_done = index + 1;
                     if adds_replicas(&step) {
-                        let next = next_step(&plan, steps_done, self.metadata(), &[].into());
+                        let next = next_of(&plan, steps_done, self.metadata());
                         assert!(matches!(next, NextStep::Reassigning { .. }), "{next:?}");
                     }
                     self.finish(&step);

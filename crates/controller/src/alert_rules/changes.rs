@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::problem::{AlertProblem, END_AFTER, Situation};
+use crate::changes::steps::wait_for_topic;
 use crate::planning::PLANNING_TIME_MAX;
 use tanist_failover::timing::PAST_EVENT_SHOWN_FOR;
+use tanist_model::answer::change::ChangeWait;
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{Actor, PartitionId};
 use tanist_model::change::effect::Worsening;
@@ -15,13 +17,17 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::slow_replication::slow_replication;
 use tanist_text::render::alerts::{
-    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change,
-    slow_replication_alert, stopped_change,
+    broken_rule, change_behind_paused, change_with_loss, failback_with_loss, harmful_change,
+    held_change, slow_replication_alert, stopped_change,
 };
 
 /// How long a throttle may hold replicas back before Tanist raises a ticket. Replica sizes are read
 /// only every 30 s, and a peak of traffic should have time to pass.
 const THROTTLED_MAX: Duration = Duration::from_mins(3);
+
+/// How long a change may be held before Tanist raises a ticket. Most reasons pass sooner, such as a
+/// follower that lags during a peak of traffic.
+const HELD_MAX: Duration = THROTTLED_MAX;
 
 /// How long the alert about a change that has stopped or has made things worse stays open.
 const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
@@ -90,12 +96,7 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         // A change that is out of date because nothing is left to do needs no alert. An expired
         // change does if it was approved: a house rule has held it later, and no person has decided
         // again.
-        let is_fulfilled = matches!(
-            change.status,
-            ChangeStatus::OutOfDate {
-                why: ChangeRefusal::NothingToChange
-            }
-        );
+        let is_fulfilled = change.status.is_fulfilled();
         if !has_stopped || is_fulfilled || !was_approved(change) {
             return None;
         }
@@ -152,12 +153,33 @@ fn was_approved(change: &Change) -> bool {
     change.approvals_needed == 0 || change.approved_at.is_some()
 }
 
-/// Describes changes that wait for followers that cannot fetch. They need an alert, because other
-/// changes queue behind them and nobody may be watching, for example after a maintenance.
+/// Describes running changes that cannot go on. They need an alert, because other changes queue
+/// behind them and nobody may be watching, for example after a maintenance.
 pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    situation.state.changes.iter().filter_map(|(id, change)| {
-        let text = held_change(*id, change.blocking_followers()?);
-        Some(AlertProblem::ticket(id.to_string(), text, THROTTLED_MAX))
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        ..
+    } = situation;
+    // A pause of Tanist has an alert of its own.
+    let running = state.changes.iter().filter(|(_, change)| {
+        change.status == ChangeStatus::Running && !snapshot.constraints.paused
+    });
+
+    running.filter_map(move |(id, change)| {
+        let text = match (wait_for_topic(state, readings, change), &change.held) {
+            // If the other change runs, it ends or gets this alert itself.
+            (Some(ChangeWait::OtherChange(other)), _) => {
+                let is_paused = matches!(
+                    state.changes.get(&other)?.status,
+                    ChangeStatus::Paused { .. }
+                );
+                is_paused.then(|| change_behind_paused(*id, other))?
+            }
+            (_, why) => held_change(*id, why.as_ref()?, &snapshot.metadata),
+        };
+        Some(AlertProblem::ticket(id.to_string(), text, HELD_MAX))
     })
 }
 

@@ -495,15 +495,18 @@ pub(super) fn spare_replica_problem(
 }
 
 /// Returns the partitions that have fewer replicas than most others of their topic. Leaves out a
-/// topic if an incident already records on which broker it has lost replicas.
+/// topic if an incident already records on which broker it has lost replicas, or if a change has
+/// given some of its partitions their old and their new replicas together.
 pub(super) fn unexplained_losses(
     state: &State,
     metadata: &ClusterMetadata,
 ) -> BTreeSet<PartitionId> {
     let mut lost = partitions_with_lost_replicas(metadata);
+    let active = state.changes.values().filter(|change| change.is_active());
     let known: BTreeSet<TopicId> = state
         .lost_replicas(metadata)
         .values()
+        .chain(active.map(|change| &change.added_first))
         .flat_map(PartitionSet::iter)
         .map(|id| id.topic)
         .collect();

@@ -83,6 +83,7 @@ pub(crate) struct Situation<'a> {
     pub(super) health: &'a ClusterHealth,
     pub(crate) state: &'a State,
     pub(crate) policy: &'a Policy,
+    pub(super) bootstrap_servers: &'a [String],
     /// Set only while this node knows no trio leader: the nodes that it reaches, including itself.
     pub(super) minority: Option<&'a BTreeSet<NodeId>>,
     /// The newest report of each node and when it arrived.
@@ -114,6 +115,7 @@ impl<'a> Situation<'a> {
             health,
             state: step.state,
             policy: &step.options.policy,
+            bootstrap_servers: &step.options.bootstrap_servers,
             minority,
             reports,
             readings,

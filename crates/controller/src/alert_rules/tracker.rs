@@ -192,7 +192,10 @@ impl AlertTracker {
             },
         };
 
-        let problems = problems(situation, &judged);
+        let mut problems = problems(situation, &judged);
+        for line in problems.iter_mut().flat_map(|own| &mut own.text.details) {
+            line.name_cluster(situation.bootstrap_servers);
+        }
         self.judged = Some(judged);
         self.update(now, problems, known)
     }

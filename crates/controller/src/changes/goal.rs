@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::demotions::moved_back;
 use crate::failover::decision::DecisionContext;
 use crate::state::State;
 use tanist_change_planner::{missed_partitions, moved_partitions};
@@ -15,28 +16,22 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::{ChangeRefusal, Remainder};
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::metadata::{
-    ClusterMetadata, NamedPartitions, PartitionSet, has_same_brokers,
-};
+use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
 
-/// Returns the status of a change that has no step left, or `None` if it is not known yet.
+/// Returns the status of a change that has no step left, or `None` if it is not known yet. The
+/// metadata must [show its last step](shows_last_step).
 pub(super) fn final_status(
     change: &Change,
     round: &DecisionContext<'_, '_>,
 ) -> Option<ChangeStatus> {
-    if !shows_last_step(change, round) {
-        return None;
-    }
-
     let snapshot = round.snapshot;
     let plan = &change.plan;
-    let left = partitions_left(plan, round.step.state, &snapshot.metadata);
+    let left = partitions_left(change, round);
 
     // Wait if a partition that misses the goal is still being reassigned, because only the end
     // shows which replicas stay. Late metadata can also show a reassignment that has already ended.
     if plan.replica_changes().next().is_some()
-        && left.iter().any(|id| is_being_reassigned(id, snapshot))
+        && left.iter().any(|id| snapshot.is_being_reassigned(id))
     {
         return None;
     }
@@ -60,10 +55,10 @@ pub(super) fn final_status(
     Some(ChangeStatus::Done)
 }
 
-/// Returns whether the metadata is new enough to judge a change: it was requested after the last
+/// Returns whether the metadata is new enough to continue or judge a change: it was requested after the last
 /// plan ended, and shows the leader epochs from the change's elections. Both checks are needed,
 /// because a broker that applies metadata late responds to a new request with the old leaders.
-fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
+pub(super) fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
     let snapshot = round.snapshot;
     if let Some(ended_at) = round.plan_ended_at
         && snapshot.metadata_age > round.step.now.at.since(ended_at)
@@ -80,14 +75,13 @@ fn shows_last_step(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
 }
 
 /// Returns the partitions for which the goal of a plan does not hold.
-fn partitions_left(
-    plan: &ChangePlan,
-    state: &State,
-    metadata: &ClusterMetadata,
-) -> Vec<PartitionId> {
+fn partitions_left(change: &Change, round: &DecisionContext<'_, '_>) -> Vec<PartitionId> {
+    let plan = &change.plan;
+    let state = round.step.state;
+    let metadata = &round.snapshot.metadata;
     let mut left = Vec::new();
     match &plan.request {
-        ChangeRequest::Demote { brokers, .. } => left = led_but_not_kept(brokers, plan, metadata),
+        ChangeRequest::Demote { .. } => left = moved_back(change, round),
         // A promotion is done only when no partition is left, because Tanist then forgets the old
         // replica orders. Otherwise the brokers stay demoted until the next promotion.
         ChangeRequest::Promote { brokers } => left = state.partitions_to_promote(brokers, metadata),
@@ -134,7 +128,7 @@ fn led_but_not_kept(
 }
 
 /// Returns whether the plan of a demotion says that its brokers continue to lead this partition.
-pub(crate) fn keeps(plan: &ChangePlan, topic: &str, number: i32) -> bool {
+fn keeps(plan: &ChangePlan, topic: &str, number: i32) -> bool {
     plan.warnings.iter().any(|warning| match warning {
         ChangeWarning::KeepsLeading { partitions } => partitions
             .get(topic)
@@ -168,13 +162,7 @@ fn remainder(
     left: &[PartitionId],
     metadata: &ClusterMetadata,
 ) -> Remainder {
-    let mut partitions = NamedPartitions::new();
-    for id in left {
-        let topic = metadata.topics.get(&id.topic);
-        let name = topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
-        partitions.entry(name).or_default().insert(id.number);
-    }
-
+    let partitions = metadata.named(left.iter().copied());
     match request {
         ChangeRequest::Demote { .. } => Remainder::Leaders {
             brokers: left
@@ -194,9 +182,11 @@ fn remainder(
 /// Returns the partitions that have another leader than the plan intended, grouped by their present
 /// leader.
 pub(super) fn other_leaders(
-    plan: &ChangePlan,
+    change: &Change,
+    state: &State,
     metadata: &ClusterMetadata,
 ) -> BTreeMap<BrokerId, PartitionSet> {
+    let plan = &change.plan;
     let moves = plan
         .steps
         .iter()
@@ -213,17 +203,15 @@ pub(super) fn other_leaders(
         }
     }
 
+    // A demotion can have to leave partitions with its brokers that its plan does not know.
+    for id in led_but_not_kept(&state.brokers_to_relieve(change), plan, metadata) {
+        if let Some(leader) = metadata.partitions.get(&id).and_then(|own| own.leader) {
+            others.entry(leader).or_default().push(id);
+        }
+    }
+
     others
         .into_iter()
         .map(|(leader, partitions)| (leader, partitions.into_iter().collect()))
         .collect()
-}
-
-pub(super) fn is_being_reassigned(id: &PartitionId, snapshot: &Snapshot) -> bool {
-    snapshot.reassigning.contains(id)
-        || snapshot
-            .metadata
-            .partitions
-            .get(id)
-            .is_some_and(|partition| partition.reassigning)
 }

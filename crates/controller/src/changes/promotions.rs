@@ -16,9 +16,8 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_observe::partition_health::is_in_sync;
 
-/// How long Tanist waits after a promotion has failed or was rejected, before it requests the next
-/// one.
-const REPEAT_AFTER: Duration = Duration::from_mins(10);
+/// How long Tanist waits after a promotion or a demotion has failed, before it requests the next one.
+pub(super) const REPEAT_AFTER: Duration = Duration::from_mins(10);
 
 /// Starts the promotion of the brokers whose demotion has expired. It needs no approval, because
 /// the end time was a part of the demotion.
@@ -73,6 +72,7 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
     }
 
     !snapshot.may_lead(broker).is_suspected()
+        && state.open_demotion(&[broker].into()).is_none()
         && snapshot.metadata.is_active(broker)
         && !state
             .changes
@@ -122,9 +122,5 @@ pub(super) fn promotion_stop(change: &Change, snapshot: &Snapshot) -> Option<Cha
 
 /// Returns the brokers that other changes have demoted since this one was planned.
 pub(super) fn newly_demoted(change: &Change, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
-    let demoted = &snapshot.constraints.demoted - &change.known_demotions;
-    match &change.plan.request {
-        ChangeRequest::Demote { brokers, .. } => &demoted - brokers,
-        _ => demoted,
-    }
+    &snapshot.constraints.demoted - &change.known_demotions
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::context::{StepContext, cannot_act};
 use crate::failover::decision::DecisionContext;
-use crate::planning::PLANNING_TIME_MAX;
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_failover::detect::{Contact, Process};
@@ -46,8 +45,7 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
         }
     }
     if restart.status == RestartStatus::Running {
-        let stop = surprise(round.step, restart).filter(|why| !awaits_new_plan(round.step, why));
-        steps.extend(stop.map(RestartStep::Stop));
+        steps.extend(surprise(round.step, restart).map(RestartStep::Stop));
     }
 
     for step in steps {
@@ -58,22 +56,6 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
         };
         round.records.write(IncidentRef::None, body);
     }
-}
-
-/// Returns whether the rolling restart would only stop because a demotion has left partitions
-/// behind, and Tanist is already planning that demotion again.
-fn awaits_new_plan(context: &StepContext<'_>, why: &RestartStop) -> bool {
-    let RestartStop::NotDemoted(id) = why else {
-        return false;
-    };
-
-    context.state.changes.get(id).is_some_and(|change| {
-        change.status.is_unfinished()
-            && context.state.may_plan_again(change)
-            && change
-                .ended_at
-                .is_some_and(|at| context.log_time.since(at) < PLANNING_TIME_MAX)
-    })
 }
 
 fn is_down(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {

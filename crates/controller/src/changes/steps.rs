@@ -4,17 +4,20 @@
 //! moves data, no plan runs, so a failover never waits. If a broker fails, the reassignments that
 //! stand in the way of its failover are cancelled, and no new ones begin for a while.
 //!
-//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings,
-//! new topics and recoveries do not wait in that queue. A demotion overtakes a change that only
-//! waits for a follower.
+//! Only one change moves partitions at a time, and the others wait in a queue. Demotions, changes of
+//! settings, new topics and recoveries do not wait in that queue, and run between its steps.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
-use super::goal::{final_status, is_being_reassigned, other_leaders};
+use super::goal::{final_status, other_leaders, shows_last_step};
+use super::next_part::NextPart;
 use super::promotions::{newly_demoted, promotion_stop};
+use super::stop::{
+    StopReassignments, cleanup, failed_ago, failed_brokers, just_failed, next_part_of_stop,
+};
+use super::{demotions, removals};
 use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
     DecisionContext, Proposal, act_verdict, record_waiting, single_step,
@@ -23,32 +26,29 @@ use crate::failover::review::{PlanContext, awaited_outcome, request_review_once}
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_change_planner::{
-    NextStep, ThrottleWatch, basis_holds, moved_partitions, next_step, reassignment_refusal,
-    recovery_stop, set_throttle,
+    NextStep, Progress, ThrottleWatch, adjust_throttle, basis_holds, moved_partitions, next_step,
+    recovery_stop, start_refusal,
 };
-use tanist_failover::detect::Contact;
-use tanist_failover::plan::{plan_digest, plan_leader_moves};
+use tanist_failover::plan::{LeaderMoves, plan_digest, plan_leader_moves};
 use tanist_failover::policy::Mode;
-use tanist_failover::score::ineligible_broker;
 use tanist_model::answer::change::{ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, ChangeId, TopicId};
-use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::{Inaction, NoPlan};
-use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
-use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
+use tanist_model::failover::plan::{LeaderChoice, Origin, Plan};
 use tanist_model::failover::replication::ElectionObstacle;
 use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
+use tanist_model::kafka::metadata::ClusterMetadata;
 use tanist_model::settings::topic::MIN_ISR;
+use tanist_observe::readings::Readings;
 use tanist_review::change_checked_as;
 
 /// How long a change waits for a failed broker that should get replicas, before the change ends.
@@ -97,11 +97,11 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
     let others = state
         .changes
         .iter()
-        .filter(|(_, change)| change.is_active() && change.plan.partition_count() == 0)
+        .filter(|(_, change)| change.is_active() && !change.plan.is_queued())
         .map(|(id, change)| (*id, change));
-    for (id, change) in others.chain(state.changes_at_turn()) {
+    for (id, change) in others.chain(state.queue().into_iter().take(1)) {
         if is_backing_off(round, id)
-            || wait_for_topic(round.step, change).is_some()
+            || wait_for_topic(state, round.step.observations.tracker.readings(), change).is_some()
             || promotion_stop(change, snapshot).is_some()
         {
             continue;
@@ -129,12 +129,16 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
 /// Kafka accepts new partitions only with as many replicas as the existing ones. If more partitions
 /// and a new replication factor are both approved, the replication factor therefore changes first.
 /// The other order would need a new plan with more reassignments, and so a new approval.
-pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Option<ChangeWait> {
+pub(crate) fn wait_for_topic(
+    state: &State,
+    readings: &Readings,
+    change: &Change,
+) -> Option<ChangeWait> {
     if change.has_begun() {
         return None;
     }
 
-    let earlier = context.state.changes.iter().find(|(_, other)| {
+    let earlier = state.changes.iter().find(|(_, other)| {
         let is_underway = other.has_begun() && !other.has_ended();
         match (change.plan.partition_total(), other.plan.partition_total()) {
             (Some((topic, _)), None) => {
@@ -153,8 +157,8 @@ pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Opti
     // Add no partitions while the topic is being reassigned. Kafka then counts both the old and the
     // new replicas, and expects that many for a new partition.
     let (topic, _) = change.plan.partition_total()?;
-    let moving = context.observations.tracker.readings().moving_partitions();
-    context
+    let moving = readings.moving_partitions();
+    readings
         .metadata()?
         .partitions_of(topic)
         .any(|(id, partition)| partition.reassigning || moving.contains(&id))
@@ -184,15 +188,24 @@ fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
 
     // Keep the plan if its reassignments are already running. The change may have started them
     // itself, if Kafka's response to the first step was lost.
-    let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
-    !matches!(next, NextStep::Reassigning { .. })
+    !matches!(first_step(change, snapshot), NextStep::Reassigning { .. })
+}
+
+fn first_step(change: &Change, snapshot: &Snapshot) -> NextStep {
+    let so_far = Progress::default();
+    next_step(
+        &change.plan,
+        &so_far,
+        &snapshot.metadata,
+        &snapshot.reassigning,
+    )
 }
 
 /// Returns whether a change would give leadership to a broker that was demoted after it was planned.
 ///
 /// A broker can be demoted while a change waits for its approval or for a follower, or while the
 /// change is paused. A demotion or a promotion needs no new plan in that case: it is about its own
-/// brokers, and [`plan_around_demotions`] keeps the leadership away from the others.
+/// brokers, and its steps keep the leadership away from the others.
 fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
     if change.plan.request.demotes_or_promotes() {
         return false;
@@ -203,48 +216,6 @@ fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
         .filter(|moved| snapshot.metadata.partitions.contains_key(&moved.partition))
         .filter_map(|moved| moved.to.first())
         .any(|leader| newly_demoted.contains(leader))
-}
-
-/// Returns the plan of a change, adjusted so that brokers which were demoted since the planning
-/// stay last in the replica lists.
-///
-/// If such a broker was meant to lead a partition, a demotion chooses another leader. Any other
-/// change skips the partition, which gets an empty replica list for that purpose.
-fn plan_around_demotions<'a>(
-    change: &'a Change,
-    round: &DecisionContext<'_, '_>,
-) -> Cow<'a, ChangePlan> {
-    let demoted = newly_demoted(change, round.snapshot);
-    if demoted.is_empty() {
-        return Cow::Borrowed(&change.plan);
-    }
-
-    let mut plan = ChangePlan::clone(&change.plan);
-    for step in &mut plan.steps {
-        let ChangeStep::MoveLeaders { partitions } = step else {
-            continue;
-        };
-
-        for moved in partitions {
-            let mut leader = moved
-                .to
-                .first()
-                .copied()
-                .filter(|first| !demoted.contains(first));
-            if let ChangeRequest::Demote { brokers, .. } = &change.plan.request {
-                leader = leader.or_else(|| successors(moved, brokers, round).first().copied());
-            }
-
-            if let Some(leader) = leader {
-                moved.to = with_demoted_last(&moved.to, |broker| demoted.contains(broker));
-                moved.to.sort_by_key(|replica| *replica != leader);
-            } else {
-                moved.to.clear();
-            }
-        }
-    }
-
-    Cow::Owned(plan)
 }
 
 /// Ends a recovery if its partitions have changed since the approval, or if Kafka has elected
@@ -314,32 +285,13 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
 
         if step.is_not_empty()
             && !is_backing_off(round, *id)
-            && send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent
+            && send(round, *id, change, ChangeStage::Cleanup, step, Vec::new()) == NextRequest::Sent
         {
             return NextRequest::Sent;
         }
     }
 
     NextRequest::Waits
-}
-
-/// Returns the step that removes what is left of a change's throttle, without the settings of
-/// brokers that have failed.
-fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
-    let snapshot = round.snapshot;
-    let mut step = change.cleanup()?;
-    if let ChangeStep::ChangeSettings { settings } = &mut step {
-        settings.retain(|setting| match setting.owner.broker() {
-            Some(broker) => {
-                let works = snapshot.metadata.is_active(broker)
-                    && round.health.of(broker).contact != Contact::Unreachable;
-                works && (change.needs_cleanup || change.rates_left_on.contains(&broker))
-            }
-            None => change.needs_cleanup,
-        });
-    }
-
-    Some(step)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -367,29 +319,76 @@ fn continue_change(
         StopReassignments::OfFailedBrokers
     };
 
-    match next_part(change, round, stop) {
-        NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. })
-            if impact.disturb_others =>
-        {
-            record_waiting(round, id.0, Inaction::ReplicasBehind);
-        }
+    let next = without_lagging_leaders(next_part(change, round, stop), id, change, round);
+    // A throttle below the traffic keeps new replicas from catching up, and holds elections back.
+    if matches!(next, NextPart::Reassigning | NextPart::Elect(..))
+        && change.needs_cleanup
+        && let Some(bytes_per_s) = impact.catch_up
+        && let Some(step) = adjust_throttle(
+            change,
+            round.step.observations.tracker.readings(),
+            bytes_per_s,
+        )
+    {
+        let stage = ChangeStage::Throttle { bytes_per_s };
+        return send(round, id, change, stage, step, Vec::new());
+    }
+
+    match next {
         NextPart::Send(stage @ ChangeStage::Step(_), ChangeStep::Reassign { partitions }) => {
-            return reassign(round, id, change, stage, partitions);
-        }
-        NextPart::Wait if impact.must_stop => record_waiting(round, id.0, Inaction::ReplicasBehind),
-        NextPart::Send(stage, step) => return send(round, id, change, stage, step),
-        NextPart::Reassigning => {
-            if let Some(bytes_per_s) = impact.new_rate {
-                let step = set_throttle(&change.plan, bytes_per_s);
-                let stage = ChangeStage::Throttle { bytes_per_s };
-                return send(round, id, change, stage, step);
+            if impact.disturb_others {
+                record_waiting(round, id.0, Inaction::ReplicasBehind);
+            } else if demotions::awaited_by(change, round.step.state).is_none() {
+                return reassign(round, id, change, stage, partitions);
             }
         }
-        NextPart::Wait => {}
+        NextPart::Wait if impact.must_stop => record_waiting(round, id.0, Inaction::ReplicasBehind),
+        NextPart::Send(stage, step) => return send(round, id, change, stage, step, Vec::new()),
+        NextPart::Elect(stage, LeaderMoves { moves, choices, .. }) => {
+            let step = ChangeStep::MoveLeaders { partitions: moves };
+            return send(round, id, change, stage, step, choices);
+        }
+        // Whatever has held a step back is over, although no step has run since.
+        NextPart::Reassigning if change.held.is_some() => {
+            round.records.write_status(id, ChangeStatus::Running);
+        }
+        NextPart::Held(why) => record_waiting(round, id.0, why),
+        NextPart::Reassigning | NextPart::Wait => {}
         NextPart::End => return end_change(round, id, change),
     }
 
     NextRequest::Waits
+}
+
+/// Leaves out of `next` the elections after a reassignment that must wait for a lagging broker.
+fn without_lagging_leaders(
+    next: NextPart,
+    id: ChangeId,
+    change: &Change,
+    round: &mut DecisionContext<'_, '_>,
+) -> NextPart {
+    let is_overridden = change
+        .accepted_obstacles
+        .contains(&ElectionObstacle::MissingRecords);
+    if is_overridden || change.plan.replica_changes().next().is_none() {
+        return next;
+    }
+
+    let lags = &mut round.memories.entry(id.0).or_default().recent_lags;
+    lags.update(round.snapshot);
+    match next {
+        NextPart::Send(stage, ChangeStep::MoveLeaders { partitions }) => {
+            match lags.ready(partitions, round.snapshot) {
+                Ok(partitions) => NextPart::Send(stage, ChangeStep::MoveLeaders { partitions }),
+                Err(lagging) => {
+                    NextPart::Held(Inaction::Held(vec![Objection::WouldStallOrTruncate(
+                        lagging,
+                    )]))
+                }
+            }
+        }
+        next => next,
+    }
 }
 
 /// Records the result of a change that has no step left, once it is known.
@@ -398,8 +397,8 @@ fn end_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change
         return NextRequest::Waits;
     };
 
-    let leaders = other_leaders(&change.plan, &round.snapshot.metadata);
-    if !leaders.is_empty() {
+    let leaders = other_leaders(change, round.step.state, &round.snapshot.metadata);
+    if leaders != change.other_leaders {
         round
             .records
             .write_change(id, ChangeRecord::OtherLeaders { leaders });
@@ -472,17 +471,6 @@ fn lowers_min_isr(request: &ChangeRequest, metadata: &ClusterMetadata) -> bool {
     }
 }
 
-/// Returns the brokers whose failover may not be over.
-fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
-    context
-        .state
-        .outages()
-        .filter(|(_, outage)| outage.cause.needs_failover())
-        .map(|(broker, _)| broker)
-        .filter(|broker| failed_ago(context, *broker) < WAIT_AFTER_FAILURE)
-        .collect()
-}
-
 /// Returns whether all reassignments must stop for the sake of a failover. They must if they use up
 /// a throttle that also applies to followers of the failed broker's partitions. Those followers
 /// would stall for 30 s in their new leader epoch.
@@ -500,22 +488,6 @@ fn would_reassignments_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
         .tracker
         .readings()
         .throttles_followers_beside(&failed)
-}
-
-/// Returns whether a reassignment involves a failed broker. Either that broker is in the
-/// partition's ISR, so that the reassignment blocks its failover, or it is to get a new replica.
-fn depends_on(
-    failed: &BTreeSet<BrokerId>,
-    moved: &ReplicaChange,
-    metadata: &ClusterMetadata,
-) -> bool {
-    let partition = metadata.partitions.get(&moved.partition);
-    partition.is_some_and(|partition| !partition.isr.is_disjoint(failed))
-        || moved.added().any(|broker| failed.contains(&broker))
-}
-
-fn failed_ago(context: &StepContext<'_>, broker: BrokerId) -> Duration {
-    context.log_time.since(context.state.failed_at(broker))
 }
 
 /// Sends a batch without the partitions whose new brokers are down.
@@ -548,7 +520,7 @@ fn reassign(
     let step = ChangeStep::Reassign {
         partitions: possible,
     };
-    send(round, id, change, stage, step)
+    send(round, id, change, stage, step, Vec::new())
 }
 
 /// Records that a change waits for a broker, or ends it if the broker has been down for too long.
@@ -564,160 +536,84 @@ fn wait_for_broker(round: &mut DecisionContext<'_, '_>, id: ChangeId, broker: Br
     }
 }
 
-fn failed_brokers(state: &State) -> impl Iterator<Item = BrokerId> {
-    state
-        .outages()
-        .filter(|(_, outage)| outage.cause.is_failure())
-        .map(|(broker, _)| broker)
-}
-
-/// Which running reassignments must stop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum StopReassignments {
-    None,
-    /// Those of partitions that depend on a broker which has just failed.
-    OfFailedBrokers,
-    All,
-}
-
-/// Returns whether a reassignment can be cancelled safely. Kafka then deletes the new replicas, and
-/// while old replicas are down, a new one may be the last spare replica that has all records.
-///
-/// Brokers that fail together get their incidents one after the other, and stay in the ISR for
-/// seconds. So a new replica that is in sync is deleted only while all old ones respond. Late
-/// metadata can hide that a new replica is in sync, so one old replica must respond in any case.
-fn keeps_enough_replicas(
-    change: &ReplicaChange,
-    round: &DecisionContext<'_, '_>,
-    dead: &BTreeSet<BrokerId>,
-) -> bool {
-    let snapshot = round.snapshot;
-    let Some(partition) = snapshot.metadata.partitions.get(&change.partition) else {
-        return false;
-    };
-
-    let works = |broker: &BrokerId| {
-        partition.isr.contains(broker)
-            && !dead.contains(broker)
-            && round.health.of(*broker).responds()
-    };
-
-    // A new replica in the ISR counts as complete even if its broker has an incident, because an
-    // incident stays open for minutes after the broker is back.
-    let deletes_complete_replica = partition
-        .isr
-        .iter()
-        .any(|broker| !change.from.contains(broker));
-    if !deletes_complete_replica {
-        return change.from.iter().any(works);
-    }
-
-    change
-        .from
-        .iter()
-        .all(|broker| works(broker) && has_outlived(*broker, dead, round))
-}
-
-/// Returns whether a broker has responded since the last of the `dead` brokers failed. Its health
-/// alone does not tell: if it has failed at the same moment, its responses are not even late yet.
-fn has_outlived(
-    broker: BrokerId,
-    dead: &BTreeSet<BrokerId>,
-    round: &DecisionContext<'_, '_>,
-) -> bool {
-    let responded_ago = round.health.of(broker).responded_ago;
-    dead.iter()
-        .all(|failed| responded_ago.is_some_and(|ago| ago < failed_ago(round.step, *failed)))
-}
-
-/// Returns the changes that restore the replica orders after a cancelled reassignment. Kafka puts
-/// the replicas into the order of the new list, and keeps that order when the reassignment stops.
-/// Minutes later, it would elect other leaders.
-fn reordered(change: &Change, state: &State, metadata: &ClusterMetadata) -> Vec<ReplicaChange> {
-    // Give up on the old orders once an attempt has failed. Kafka may refuse them, and removing the
-    // throttle matters more.
-    if change.failed_attempts > 0 {
-        return Vec::new();
-    }
-
-    let mut restored = Vec::new();
-    for moved in change.plan.replica_changes() {
-        let Some(partition) = metadata.partitions.get(&moved.partition) else {
-            continue;
-        };
-
-        let current = &partition.replicas;
-        let is_reordered = *current != moved.from && has_same_brokers(current, &moved.from);
-        // Skip partitions that have had a failover, because the failback restores their order.
-        let awaits_failback = state.original_orders.contains_key(&moved.partition);
-        if is_reordered && !awaits_failback {
-            restored.push(ReplicaChange {
-                from: current.clone(),
-                to: moved.from.clone(),
-                partition: moved.partition,
-            });
-        }
-    }
-
-    restored
-}
-
-enum NextPart {
-    Send(ChangeStage, ChangeStep),
-    /// Kafka moves data.
-    Reassigning,
-    Wait,
-    End,
-}
-
 fn next_part(
     change: &Change,
     round: &DecisionContext<'_, '_>,
     stop: StopReassignments,
 ) -> NextPart {
     if change.status != ChangeStatus::Running || stop != StopReassignments::None {
-        return next_part_of_stop(change, round, stop);
+        let cancel = removals::cancel_unsafe(change, round);
+        return match next_part_of_stop(change, round, stop) {
+            NextPart::Wait => cancel.unwrap_or(NextPart::Wait),
+            next => next,
+        };
+    }
+    if !shows_last_step(change, round) {
+        return NextPart::Wait;
+    }
+    if change.plan.request.demoted().is_some() {
+        return demotions::next_part(change, round);
+    }
+    if let Some(cancel) = removals::cancel_unsafe(change, round) {
+        return cancel;
     }
 
     let snapshot = round.snapshot;
+    let so_far = Progress {
+        steps_done: steps_finished(change),
+        added_first: change.added_first.clone(),
+        demoted: unwanted_leaders(change, snapshot),
+    };
     let next = next_step(
-        &plan_around_demotions(change, round),
-        steps_finished(change),
+        &change.plan,
+        &so_far,
         &snapshot.metadata,
         &snapshot.reassigning,
     );
+
+    // Remove the throttle as soon as the last reassignment has ended. The new replicas have just
+    // used it up, so it would keep them from fetching after an election.
+    let has_moved_data = match next {
+        NextStep::Send { index, .. } => change.plan.only_moves_leaders_from(index),
+        NextStep::Reassigning { .. } => false,
+        NextStep::Done => true,
+    };
+    if has_moved_data
+        && change.needs_cleanup
+        && let Some(step) = cleanup(change, round).filter(ChangeStep::is_not_empty)
+    {
+        return NextPart::Send(ChangeStage::Cleanup, step);
+    }
+
     match next {
-        NextStep::Send { index, .. } if waits_for_own_throttle(change, index) => {
-            match cleanup(change, round) {
-                Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
-                None => NextPart::Wait,
+        NextStep::Send { index, step } => {
+            let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
+            match step {
+                ChangeStep::Reassign { partitions } => {
+                    removals::next_part(stage, partitions, round)
+                }
+                step => NextPart::Send(stage, step),
             }
         }
-        NextStep::Send { index, step } => NextPart::Send(
-            ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)),
-            step,
-        ),
         NextStep::Reassigning { .. } => NextPart::Reassigning,
-        NextStep::Done if !change.needs_cleanup => NextPart::End,
-        NextStep::Done => match cleanup(change, round).filter(ChangeStep::is_not_empty) {
-            Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
-            None => NextPart::End,
-        },
+        NextStep::Done => NextPart::End,
     }
 }
 
-/// Returns whether the change is blocked by its own throttle: only leader elections are left, and
-/// they wait for throttled followers. The throttle must then be removed first, or the change would
-/// never end.
-fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
-    let is_throttled = change
-        .blocking_followers()
-        .is_some_and(|followers| followers.cause == ElectionObstacle::Throttle);
+/// Returns the brokers that a change gives no leadership, whatever its plan says.
+fn unwanted_leaders(change: &Change, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    if let ChangeRequest::Promote { .. } = change.plan.request {
+        return newly_demoted(change, snapshot);
+    }
 
-    is_throttled
-        && change.needs_cleanup
-        && change.plan.preview.throttle_bytes_per_s.is_some()
-        && change.plan.only_moves_leaders_from(next_step)
+    let mut brokers = snapshot.constraints.demoted.clone();
+    // If the goal is about replicas, the change does not wait for a broker that has failed as a
+    // leader. The moves can leave that broker no partition with which to pass its canary.
+    if change.plan.replica_changes().next().is_some() {
+        let known = snapshot.metadata.brokers.keys().copied();
+        brokers.extend(known.filter(|broker| snapshot.may_lead(*broker).is_suspected()));
+    }
+    brokers
 }
 
 /// Returns how many steps need not be sent again.
@@ -740,72 +636,13 @@ fn steps_finished(change: &Change) -> usize {
     }
 }
 
-/// Returns the next step in stopping a change. First its reassignments are cancelled. If the change
-/// is no longer running, further steps restore the replica orders and remove the throttle.
-fn next_part_of_stop(
-    change: &Change,
-    round: &DecisionContext<'_, '_>,
-    stop: StopReassignments,
-) -> NextPart {
-    let snapshot = round.snapshot;
-    let metadata = &snapshot.metadata;
-    let just_failed = just_failed(round.step);
-    let dead: BTreeSet<BrokerId> = failed_brokers(round.step.state)
-        .chain(just_failed.iter().copied())
-        .collect();
-
-    let stops_all =
-        stop != StopReassignments::OfFailedBrokers || change.status != ChangeStatus::Running;
-    let partitions: PartitionSet = change
-        .plan
-        .replica_changes()
-        .filter(|moved| is_being_reassigned(&moved.partition, snapshot))
-        // A reassignment that only removes replicas has ended if Kafka no longer lists it, whatever
-        // late metadata shows.
-        .filter(|moved| moved.adds_replicas() || snapshot.reassigning.contains(&moved.partition))
-        .filter(|moved| stops_all || depends_on(&just_failed, moved, metadata))
-        .filter(|moved| keeps_enough_replicas(moved, round, &dead))
-        .map(|moved| moved.partition)
-        .collect();
-    if !partitions.is_empty() {
-        let step = ChangeStep::CancelReassignments { partitions };
-        return NextPart::Send(ChangeStage::StopReassigning, step);
-    }
-
-    // Keep the throttle while a reassignment still runs. One may not have been cancelled, because
-    // other replicas of its partition are missing.
-    let is_reassigning = change
-        .plan
-        .replica_changes()
-        .any(|moved| is_being_reassigned(&moved.partition, snapshot));
-    if change.status == ChangeStatus::Running || is_reassigning {
-        return NextPart::Wait;
-    }
-
-    if dead.is_empty() {
-        let partitions = reordered(change, round.step.state, metadata);
-        if !partitions.is_empty() {
-            let step = ChangeStep::Reassign { partitions };
-            return NextPart::Send(ChangeStage::StopReassigning, step);
-        }
-    }
-
-    if change.needs_cleanup
-        && let Some(step) = cleanup(change, round)
-    {
-        return NextPart::Send(ChangeStage::Cleanup, step);
-    }
-
-    NextPart::Wait
-}
-
 /// How the reassignments of a change affect other replicas.
 #[derive(Debug, Clone, Copy, Default)]
 struct ReassignmentImpact {
     /// Other replicas have fallen behind, so no new reassignments may begin.
     disturb_others: bool,
-    /// The throttle rate that should replace the present one, if any.
-    new_rate: Option<u64>,
+    /// The rate at which new replicas should catch up now. `None` without a throttle.
+    catch_up: Option<u64>,
     must_stop: bool,
 }
 
@@ -842,26 +679,27 @@ fn watch_reassignments(
     let rate = watch.next_rate(now, &change.plan, metadata, &unstable, current);
     ReassignmentImpact {
         disturb_others: watch.is_worse(),
-        new_rate: rate.filter(|rate| *rate != current),
+        catch_up: rate,
         must_stop: rate.is_none(),
     }
 }
 
-/// Records the intent to carry out a part of a change, if the guard allows it.
+/// Records the intent to carry out a part of a change, if the guard allows it. `choices` explain its
+/// new leaders, if the scorer has chosen them.
 fn send(
     round: &mut DecisionContext<'_, '_>,
     id: ChangeId,
     change: &Change,
     stage: ChangeStage,
     step: ChangeStep,
+    choices: Vec<LeaderChoice>,
 ) -> NextRequest {
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
-    if !change.has_begun() && change.plan.partition_count() > 0 {
+    if !change.has_begun() {
         let readings = round.step.observations.tracker.readings();
-        if let Some(why) =
-            reassignment_refusal(&change.plan, readings, &round.step.state.past_changes())
-        {
+        let past = round.step.state.past_changes();
+        if let Some(why) = start_refusal(&change.plan, readings, &past, policy) {
             round
                 .records
                 .write_status(id, ChangeStatus::OutOfDate { why });
@@ -869,14 +707,7 @@ fn send(
         }
     }
 
-    let origin = Origin::Change {
-        change: id,
-        stage,
-        by: change.by.clone(),
-        despite: change.accepted_obstacles.clone(),
-        excess_records: change.excess_records,
-    };
-    let plan = match plan_of(step, change, origin, round) {
+    let plan = match plan_of(id, change, stage, step, choices, round) {
         Ok(plan) => plan,
         Err(why) => {
             record_waiting(round, id.0, Inaction::NoPlan(why));
@@ -1023,76 +854,29 @@ fn record_objections(
 }
 
 fn plan_of(
-    step: ChangeStep,
+    id: ChangeId,
     change: &Change,
-    origin: Origin,
+    stage: ChangeStage,
+    step: ChangeStep,
+    choices: Vec<LeaderChoice>,
     round: &DecisionContext<'_, '_>,
 ) -> Result<Plan, NoPlan> {
-    let ChangeStep::MoveLeaders { mut partitions } = step else {
+    let origin = Origin::Change {
+        change: id,
+        stage,
+        by: change.by.clone(),
+        despite: change.accepted_obstacles.clone(),
+        excess_records: change.excess_records,
+    };
+    let ChangeStep::MoveLeaders { partitions } = step else {
         return Ok(single_step(origin, step));
     };
-    if let ChangeRequest::Demote { brokers, .. } = &change.plan.request {
-        for moved in &mut partitions {
-            if let Some(substitute) = substitute_for_lagging(moved, brokers, round) {
-                moved.to.sort_by_key(|replica| *replica != substitute);
-            }
-        }
-    }
 
-    let orders: Vec<OriginalAssignment> = partitions
-        .into_iter()
-        .map(|change| OriginalAssignment {
-            partitions: [change.partition].into_iter().collect(),
-            leader: change.to.first().copied(),
-            replicas: change.to,
-        })
-        .collect();
-    plan_leader_moves(origin, &orders, round.snapshot, &round.step.options.policy)
-}
-
-/// Returns another new leader that does not lag, if the planned successor of a demoted broker lags.
-/// A demotion works with any successor, and the lag can have begun after its plan was made.
-fn substitute_for_lagging(
-    moved: &ReplicaChange,
-    demoted: &BTreeSet<BrokerId>,
-    round: &DecisionContext<'_, '_>,
-) -> Option<BrokerId> {
-    let snapshot = round.snapshot;
-    let id = &moved.partition;
-    let lags = |broker| {
-        snapshot
-            .missing_records
-            .get(id, broker)
-            .is_some_and(MissingRecords::lags_beyond_limit)
+    let chosen = LeaderMoves {
+        choices,
+        ..partitions.into()
     };
-    if !lags(*moved.to.first()?) {
-        return None;
-    }
-
-    successors(moved, demoted, round)
-        .into_iter()
-        .find(|broker| !lags(*broker))
-}
-
-/// Returns the replicas that may take a partition over from demoted brokers, in the planned order.
-fn successors(
-    moved: &ReplicaChange,
-    demoted: &BTreeSet<BrokerId>,
-    round: &DecisionContext<'_, '_>,
-) -> Vec<BrokerId> {
-    let snapshot = round.snapshot;
-    let Some(partition) = snapshot.metadata.partitions.get(&moved.partition) else {
-        return Vec::new();
-    };
-
-    let mut successors = moved.to.clone();
-    successors.retain(|&broker| {
-        partition.isr.contains(&broker)
-            && !snapshot.constraints.demoted.contains(&broker)
-            && !snapshot.may_lead(broker).is_suspected()
-            && ineligible_broker(broker, demoted, snapshot, &round.step.options.policy).is_none()
-    });
-    successors
+    plan_leader_moves(origin, chosen, round.snapshot, &round.step.options.policy)
 }
 
 /// Asks the language model about a change, so that people can read its answer before they approve.
@@ -1102,20 +886,12 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         return;
     }
 
-    let next = next_step(&change.plan, 0, &snapshot.metadata, &snapshot.reassigning);
-    let NextStep::Send { index, step } = next else {
+    let NextStep::Send { index, step } = first_step(change, snapshot) else {
         return;
     };
 
     let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
-    let origin = Origin::Change {
-        change: id,
-        stage,
-        by: change.by.clone(),
-        despite: change.accepted_obstacles.clone(),
-        excess_records: change.excess_records,
-    };
-    let Ok(plan) = plan_of(step, change, origin, round) else {
+    let Ok(plan) = plan_of(id, change, stage, step, Vec::new(), round) else {
         return;
     };
 

@@ -1,12 +1,14 @@
 //! What people see of a change: its state, what it waits for, and how far it is.
 
+use super::demotions::awaited_by;
 use super::steps::{awaited_failovers, wait_for_topic};
 use crate::context::{LlmReview, StepContext, cannot_act};
-use tanist_model::answer::change::{ChangeSummary, ChangeWait};
+use tanist_change_planner::seconds_left;
+use tanist_model::answer::change::{ChangeProgress, ChangeSummary, ChangeWait};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
-use tanist_model::kafka::metadata::ClusterMetadata;
+use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 use tanist_review::change_checked_as;
 
 pub(crate) fn summary(
@@ -27,13 +29,30 @@ pub(crate) fn summary(
         approvals: change.approvals.clone(),
         approvals_needed: change.approvals_needed,
         reassigning,
-        seconds_left: reassigning.and_then(|(left, all)| change.seconds_left(left, all)),
+        progress: progress(context, id, change),
+        seconds_left: (!change.has_ended())
+            .then(|| seconds_left(change, context.observations.tracker.readings()))
+            .flatten(),
         waits: waits_for(context, id, change),
         throttle_bytes_per_s: change.throttle_bytes_per_s,
         deleted_records: change.deleted_records,
         by_assistant: change.by_assistant,
         replaced_by: id.and_then(|id| state.replacement_of(id)),
     }
+}
+
+fn progress(
+    context: &StepContext<'_>,
+    id: Option<ChangeId>,
+    change: &Change,
+) -> Option<ChangeProgress> {
+    let is_sending = id.is_some_and(|id| context.state.has_intent(id.0));
+    (change.began.is_some() || change.has_begun() || is_sending).then(|| ChangeProgress {
+        steps_done: change.steps_done,
+        leaders_moved: (change.leaders_moved > 0 || change.plan.moves_leaders())
+            .then_some(change.leaders_moved),
+        is_sending,
+    })
 }
 
 /// Returns how many partitions are still to be reassigned, and how many the change reassigns in
@@ -71,7 +90,7 @@ fn is_reassigned(moved: &ReplicaChange, metadata: Option<&ClusterMetadata>) -> b
     let partition = metadata.partitions.get(&moved.partition);
     partition.is_none_or(|partition| {
         !partition.reassigning
-            && partition.replicas == moved.to
+            && has_same_brokers(&partition.replicas, &moved.to)
             && partition.isr.len() == moved.to.len()
     })
 }
@@ -101,15 +120,22 @@ fn waits_for(
             if let Some(wait) = cannot_act(context) {
                 return Some(wait);
             }
-            let at_turn = context.state.changes_at_turn();
-            if let Some(&(first, _)) = at_turn.first()
-                && id.is_some_and(|id| at_turn.iter().all(|(other, _)| *other != id))
-                && change.plan.partition_count() > 0
+            let state = context.state;
+            if let Some(&(first, _)) = state.queue().first()
+                && id.is_some_and(|id| id != first)
+                && change.plan.is_queued()
             {
                 return Some(ChangeWait::OtherChange(first));
             }
-            if let Some(wait) = wait_for_topic(context, change) {
+            if let Some(wait) =
+                wait_for_topic(state, context.observations.tracker.readings(), change)
+            {
                 return Some(wait);
+            }
+            if !is_reassigning(context, change)
+                && let Some(demotion) = awaited_by(change, state)
+            {
+                return Some(ChangeWait::OtherChange(demotion));
             }
             if let Some(why) = &change.held {
                 return Some(ChangeWait::Held(why.clone()));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::state::is_attempt;
-use tanist_change_planner::ThrottleWatch;
+use tanist_change_planner::{RecentLags, ThrottleWatch};
 use tanist_failover::timing::PERSISTENT_AFTER;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
@@ -75,6 +75,8 @@ pub(crate) struct IncidentMemory {
     /// Watches whether a throttled reassignment disturbs other replicas. Set only for a change that
     /// has a throttle.
     pub(crate) throttle: Option<ThrottleWatch>,
+    /// The brokers that have lagged during a change.
+    pub(crate) recent_lags: RecentLags,
 }
 
 /// A review that the language model was asked for.

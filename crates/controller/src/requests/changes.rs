@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::operators::{Answered, RequestContext};
-use crate::changes::goal::keeps;
 use crate::changes::views::summary;
 use crate::context::StepContext;
 use crate::failover::review::change_brief;
@@ -31,7 +30,7 @@ use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::review::{NoReview, Review};
-use tanist_model::kafka::metadata::{ClusterMetadata, Topic};
+use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, PartitionSet, Topic};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::people::PersonSetting;
 use tanist_review::skipped_review;
@@ -92,12 +91,10 @@ fn plan_at_once(
         }));
     }
 
-    if let ChangeRequest::Promote { brokers } = request {
-        for (id, change) in &state.changes {
-            if change.ended_at.is_none() && change.plan.request.demotes_any(brokers) {
-                return Some(Err(ChangeRefusal::DemotionIsOpen { change: *id }));
-            }
-        }
+    if let ChangeRequest::Promote { brokers } = request
+        && let Some(change) = state.open_demotion(brokers)
+    {
+        return Some(Err(ChangeRefusal::DemotionIsOpen { change }));
     }
 
     match check_undo(request, &state.changes) {
@@ -192,6 +189,17 @@ fn refused(why: ChangeRefusal) -> OperatorResponse {
     OperatorResponse::Refused(RequestRefusal::Change(why))
 }
 
+/// Returns the answer for a person who wants to start or continue a change that was rejected.
+fn rejection(id: ChangeId, change: &Change) -> Option<OperatorResponse> {
+    let ChangeStatus::Rejected { by, .. } = &change.status else {
+        return None;
+    };
+    Some(OperatorResponse::Refused(RequestRefusal::ChangeRejected {
+        change: id,
+        by: by.clone(),
+    }))
+}
+
 fn not_found(id: ChangeId) -> OperatorResponse {
     OperatorResponse::NotFound(NotFound::Change(id))
 }
@@ -250,7 +258,11 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
     let summary = summary(context, id, &change);
     let overlaps = overlapping_changes(context, id, &change);
 
-    let plan = change.plan_as_carried_out();
+    let mut plan = change.plan_as_carried_out();
+    if let Some(partitions) = kept_unexpectedly(context, &change) {
+        let warnings = &mut Arc::make_mut(&mut plan).warnings;
+        warnings.push(ChangeWarning::KeepsLeading { partitions });
+    }
     let Change { effect, review, .. } = change;
     OperatorResponse::Change(Box::new(ChangeView {
         summary,
@@ -261,6 +273,15 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
         plan,
         review,
     }))
+}
+
+/// Returns the partitions that a demotion has left with its brokers, although its plan did not say
+/// so. `None` if there are none.
+fn kept_unexpectedly(context: &StepContext<'_>, change: &Change) -> Option<NamedPartitions> {
+    let brokers = change.plan.request.demoted()?.iter();
+    let kept = brokers.filter_map(|broker| change.other_leaders.get(broker));
+    let kept = context.metadata()?.named(kept.flat_map(PartitionSet::iter));
+    (change.status == ChangeStatus::Done && !kept.is_empty()).then_some(kept)
 }
 
 /// See [`ChangeView::overlaps`].
@@ -315,6 +336,11 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
 /// The partitions of a deleted topic are ignored, because the change skips them. A new topic with
 /// the same name has another ID, so the plan does not touch it.
 fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
+    // A demotion chooses its moves when it runs.
+    if plan.request.demoted().is_some() {
+        return true;
+    }
+
     let metadata = context.metadata();
     if metadata.is_some_and(|metadata| has_nothing_left(plan, metadata)) {
         return false;
@@ -335,8 +361,7 @@ fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
 }
 
 /// Returns whether a plan has nothing left to do, because all its topics are deleted. That never
-/// holds for a demotion or a promotion, which also decides whether its brokers get leadership
-/// later.
+/// holds for a promotion, which also decides whether its brokers get leadership later.
 fn has_nothing_left(plan: &ChangePlan, metadata: &ClusterMetadata) -> bool {
     let mut topics = plan.steps.iter().flat_map(topics_of).peekable();
     !plan.request.demotes_or_promotes()
@@ -442,22 +467,13 @@ fn keeps_approvals(old: &Change, new: &Change) -> bool {
         && old.approvals.len() >= usize::from(new.approvals_needed)
 }
 
-/// Returns whether the second plan for an unfinished change does something that the requester
-/// cannot expect: it leaves more partitions on a demoted broker than the first plan, or gives such
-/// a broker leadership.
-fn is_surprising(old: &ChangePlan, new: &ChangePlan, state: &State) -> bool {
-    let keeps_more = new.warnings.iter().any(|warning| match warning {
-        ChangeWarning::KeepsLeading { partitions } => partitions
-            .iter()
-            .any(|(topic, numbers)| numbers.iter().any(|number| !keeps(old, topic, *number))),
-        _ => false,
-    });
-    let elects_demoted = !new.request.demotes_or_promotes()
+/// Returns whether the second plan for an unfinished change makes a demoted broker a preferred
+/// leader, which the requester cannot expect.
+fn is_surprising(new: &ChangePlan, state: &State) -> bool {
+    !new.request.demotes_or_promotes()
         && moved_partitions(new)
             .filter_map(|moved| moved.to.first())
-            .any(|leader| state.demotions.contains_key(leader));
-
-    keeps_more || elects_demoted
+            .any(|leader| state.demotions.contains_key(leader))
 }
 
 /// Returns `new` as the replacement of a change. It stays the request of the same person, so
@@ -482,7 +498,7 @@ fn is_incomplete(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
     let must_be_complete = match change.plan.request {
         ChangeRequest::Promote { .. } | ChangeRequest::Replicas { .. } => true,
         // A demotion needs a new plan only if it has no steps, because it would then count as done
-        // at once. Otherwise its planned moves are urgent, and run first.
+        // at once. Otherwise it finds the other partitions when it runs.
         ChangeRequest::Demote { .. } => !change.plan.needs_kafka(),
         _ => false,
     };
@@ -521,6 +537,15 @@ impl RequestContext<'_, '_> {
                 let Some(new) = self.plan(request, 0) else {
                     return Answered::AfterPlanning;
                 };
+
+                // A script that is run again gets the change that it has started before.
+                if let Err(ChangeRefusal::NotEnded { change: id }) = new
+                    && let Some(same) = self.step.state.changes.get(&id)
+                    && same.plan.request == *request
+                {
+                    return Answered::Now(show(self.step, Some(id), same.clone()));
+                }
+
                 self.record_new_change(new.map(|new| Change {
                     reason: reason.clone(),
                     ..new
@@ -584,6 +609,10 @@ impl RequestContext<'_, '_> {
         let is_resume = status == ChangeStatus::Running;
         if is_resume && self.step.options.policy.mode == Mode::Observe {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
+        }
+
+        if is_resume && let Some(refusal) = rejection(id, change) {
+            return Answered::Now(refusal);
         }
 
         let is_possible = match status {
@@ -824,7 +853,7 @@ impl RequestContext<'_, '_> {
 
         match new {
             Ok(mut new) => {
-                if is_unfinished && is_surprising(&old.plan, &new.plan, state) {
+                if is_unfinished && is_surprising(&new.plan, state) {
                     new = new_change(self.step, new.plan, &old.by, approvals_min.max(1));
                 }
                 if keeps_approvals(old, &new) {
@@ -896,7 +925,8 @@ impl RequestContext<'_, '_> {
         }
 
         let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
-            return Answered::Now(show(self.step, Some(id), change.clone()));
+            let shown = || show(self.step, Some(id), change.clone());
+            return Answered::Now(rejection(id, change).unwrap_or_else(shown));
         };
 
         if change.approvals.contains(&by) {

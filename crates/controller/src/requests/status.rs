@@ -68,6 +68,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         // The trio leader's settings apply. Before the first audit record, this node shows its own.
         mode: state.mode.unwrap_or(context.options.policy.mode),
         fast_failover: context.options.policy.act.fast_failover,
+        bootstrap_servers: context.options.bootstrap_servers.clone(),
         releases: context
             .observations
             .tracker

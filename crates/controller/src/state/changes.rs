@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tanist_change_planner::drains;
+use tanist_change_planner::{drains, traffic_of_rates};
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::AuditRecord;
-use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, IncidentId, Person};
+use tanist_model::basics::exact::count;
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, IncidentId, PartitionId, Person};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
 use tanist_model::change::request::ChangeRequest;
@@ -34,8 +35,8 @@ const SUGGESTIONS_MAX: usize = 20;
 /// what became of them.
 const ENDED_CHANGES_MAX: usize = 30;
 
-/// How many partitions the stored plans of ended changes may contain together. The drains of
-/// brokers that are still drained have a separate budget of the same size. With more, the
+/// How many partitions the stored plans of ended changes may contain together. The drains and
+/// demotions that still apply have a separate budget of the same size. With more, the
 /// replicated state of a large cluster would not fit into a Raft snapshot.
 const PLANNED_PARTITIONS_MAX: usize = 30_000;
 
@@ -47,43 +48,16 @@ const FAILED_ATTEMPTS_MAX: u16 = 4;
 const CLEANUP_ATTEMPTS_MAX: u16 = 360;
 
 impl State {
-    /// Returns the changes that move partitions, in the order in which they do it.
-    /// [`State::changes_at_turn`] says which of them run.
+    /// Returns the changes that move partitions one after the other. Only the first one runs.
     pub(crate) fn queue(&self) -> Vec<(ChangeId, &Change)> {
         let mut queue: Vec<(ChangeId, &Change)> = self
             .changes
             .iter()
-            .filter(|(_, change)| change.is_active() && change.plan.partition_count() > 0)
+            .filter(|(_, change)| change.is_active() && change.plan.is_queued())
             .map(|(id, change)| (*id, change))
             .collect();
         queue.sort_by_key(|(id, change)| (!change.has_begun(), *id));
         queue
-    }
-
-    /// Returns the queued changes that may take a step now: the first one, and the demotions that
-    /// overtake it while it waits for a follower.
-    ///
-    /// A demotion never overtakes a change that has replicas left to move, because it was planned
-    /// for the replicas after that change. It overtakes another demotion only if that one waits
-    /// too.
-    pub(crate) fn changes_at_turn(&self) -> Vec<(ChangeId, &Change)> {
-        let mut at_turn = Vec::new();
-        for (id, change) in self.queue() {
-            let is_demotion = matches!(change.plan.request, ChangeRequest::Demote { .. });
-            if at_turn.is_empty() || is_demotion {
-                at_turn.push((id, change));
-                if change.blocking_followers().is_none() {
-                    break;
-                }
-            }
-
-            let steps_done = usize::from(change.steps_done);
-            if !change.plan.only_moves_leaders_from(steps_done) {
-                break;
-            }
-        }
-
-        at_turn
     }
 
     /// Returns the newer change for the same request, if the plan of this one was out of date.
@@ -97,8 +71,8 @@ impl State {
     /// Returns whether Tanist may repeat the request of a change whose plan is out of date.
     ///
     /// A request that has missed its goal gets a second plan, but no third one, because another
-    /// tool may be working against it. Changes that Tanist itself has requested are not repeated
-    /// here, but by their own rules.
+    /// tool may be working against it. Demotions, and changes that Tanist itself has requested, are
+    /// not repeated here, but by their own rules.
     pub(crate) fn may_plan_again(&self, change: &Change) -> bool {
         let mut earlier = change.replaces;
         while let Some(id) = earlier {
@@ -110,7 +84,7 @@ impl State {
             }
         }
 
-        change.by != Actor::Tanist
+        change.by != Actor::Tanist && change.plan.request.demoted().is_none()
     }
 
     /// Returns the plans of the running changes in the queue. A new change that moves partitions
@@ -179,6 +153,10 @@ impl State {
     pub(super) fn apply_change(&mut self, record: &AuditRecord, change: &ChangeRecord) {
         let id = record.incident.map(ChangeId);
         let was_done = self.is_change_done(id);
+        // A demotion that runs again does not demote its brokers anew.
+        let had_ended = id
+            .and_then(|id| self.changes.get(&id))
+            .is_some_and(|change| change.ended_at.is_some());
         let was_demoting = !self.approved_demotion(id).is_empty();
         self.update_changes(record, change);
         if !was_demoting {
@@ -189,6 +167,7 @@ impl State {
         let has_finished = !was_done && self.is_change_done(id);
         if let Some(id) = id
             && (has_begun || has_finished)
+            && !had_ended
         {
             self.update_demotions(id, record);
             self.forget_replaced_orders(id);
@@ -296,35 +275,7 @@ impl State {
                 by,
                 request,
             } => {
-                self.update_change(record, |change| {
-                    if matches!(change.status, ChangeStatus::Paused { .. })
-                        && *status == ChangeStatus::Running
-                        && !change.plan.request.is_recovery()
-                    {
-                        // A resumed change begins again at its first step, because the pause has
-                        // removed its throttle. It skips the moves that are done.
-                        change.steps_done = 0;
-                        change.failed_attempts = 0;
-                        change.throttle_bytes_per_s = None;
-                    }
-
-                    // A change that is done has no throttle left to remove.
-                    change.needs_cleanup &= *status != ChangeStatus::Done;
-                    // If a change goes back to waiting for an approval, the language model has
-                    // doubts that no person has seen. So earlier approvals no longer count.
-                    if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
-                        change.approvals_needed = change.approvals_needed.max(1);
-                        change.reviewed_at = Some(record.at);
-                        change.approvals.clear();
-                    }
-
-                    change.status = status.clone();
-                    if change.has_ended() {
-                        change.ended_at = Some(record.at);
-                        change.replaced_epochs.clear();
-                    }
-                });
-
+                self.update_change(record, |change| set_status(change, status, record.at));
                 self.forget_old_changes();
                 if let (Some(by), Some(request)) = (by, request) {
                     self.remember_request(by, *request);
@@ -445,12 +396,12 @@ impl State {
             .deleted_records
             .saturating_add(outcome.deleted_records());
         change.excess_records = change.excess_records.saturating_add(outcome.excess_records);
-        note_replaced_epochs(change, plan, outcome);
+        note_elections(change, plan, outcome);
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
                 // A failed adjustment of the throttle is no reason to end the change. The trio
                 // leader tries again.
-                note_throttle(change, bytes_per_s, outcome.status);
+                note_throttle(change, bytes_per_s, plan, outcome.status);
                 return;
             }
             ChangeStage::Step(index) => {
@@ -475,8 +426,17 @@ impl State {
 
                 // The change needs its final cleanup unless the step has certainly not run. If the
                 // outcome is unknown, Kafka may have carried the step out.
-                change.needs_cleanup |=
-                    outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
+                if outcome.status != OutcomeStatus::NotDone {
+                    let index = usize::from(index);
+                    change.needs_cleanup |= change.plan.finally.is_some()
+                        && !change.plan.only_moves_leaders_from(index);
+                    note_added_first(change, index, plan);
+                }
+
+                // A step that was cut short by a pause or a rejection has not failed.
+                if change.status != ChangeStatus::Running {
+                    return;
+                }
             }
             ChangeStage::StopReassigning => {}
             ChangeStage::Cleanup => {
@@ -495,18 +455,17 @@ impl State {
     }
 
     fn forget_old_changes(&mut self) {
-        // Keep the drain of each broker that is still drained. Without that change in the state,
-        // the broker would get replicas again.
+        // Keep the drain of each broker that is still drained, and the demotion of each that is still
+        // demoted. Without these changes in the state, the broker would get replicas or keep
+        // leadership.
         let carried_out = self
             .changes
             .iter()
             .filter(|(_, change)| change.steps_done > 0);
-        let drains: BTreeSet<ChangeId> =
-            drains(carried_out.map(|(id, change)| (*id, &change.plan)))
-                .into_values()
-                .collect();
+        let mut standing = self.standing_demotions();
+        standing.extend(drains(carried_out.map(|(id, change)| (*id, &change.plan))).into_values());
 
-        let mut drained_partitions = 0;
+        let mut standing_partitions = 0;
         let now = self.last_record_at;
         let mut carried_out = Vec::new();
         let mut others = Vec::new();
@@ -519,18 +478,18 @@ impl State {
             let is_recent = change
                 .ended_at
                 .is_some_and(|ended_at| now.since(ended_at) < CARRIED_OUT_KEPT_FOR);
-            if !drains.contains(id) {
+            if !standing.contains(id) {
                 let list = if change.has_begun() && is_recent {
                     &mut carried_out
                 } else {
                     &mut others
                 };
                 list.push((*id, partitions));
-            } else if drained_partitions + partitions <= PLANNED_PARTITIONS_MAX {
-                drained_partitions += partitions;
+            } else if standing_partitions + partitions <= PLANNED_PARTITIONS_MAX {
+                standing_partitions += partitions;
             } else {
-                // There is no room for the drain's steps, so keep only its request. The broker
-                // stays drained, but its replicas can no longer be moved back.
+                // There is no room for the steps, so keep only the request. A drained broker stays
+                // drained, but its replicas can no longer be moved back.
                 forget_steps(change);
             }
         }
@@ -564,6 +523,48 @@ impl State {
     }
 }
 
+fn set_status(change: &mut Change, status: &ChangeStatus, at: LogTime) {
+    if matches!(change.status, ChangeStatus::Paused { .. })
+        && *status == ChangeStatus::Running
+        && !change.plan.request.is_recovery()
+    {
+        // A resumed change begins again at its first step, because the pause has
+        // removed its throttle. It skips the moves that are done.
+        change.steps_done = 0;
+        change.failed_attempts = 0;
+        change.throttle_bytes_per_s = None;
+        change.throttled_traffic.clear();
+    }
+
+    // A person who has overridden the guard has accepted the risk of that moment,
+    // and not that of the later moves of a demotion.
+    if change.status == ChangeStatus::Done {
+        change.accepted_obstacles.clear();
+    }
+    if *status == ChangeStatus::Running {
+        change.held = None;
+    } else if !change.added_first.is_empty() {
+        // A step that has failed says nothing about taking the additions back.
+        change.failed_attempts = 0;
+    }
+
+    // A change that is done has no throttle left to remove.
+    change.needs_cleanup &= *status != ChangeStatus::Done;
+    // If a change goes back to waiting for an approval, the language model has
+    // doubts that no person has seen. So earlier approvals no longer count.
+    if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
+        change.approvals_needed = change.approvals_needed.max(1);
+        change.reviewed_at = Some(at);
+        change.approvals.clear();
+    }
+
+    change.status = status.clone();
+    if change.has_ended() {
+        change.ended_at = Some(at);
+        change.replaced_epochs.clear();
+    }
+}
+
 fn forget_steps(change: &mut Change) {
     let plan = Arc::make_mut(&mut change.plan);
     plan.steps = Vec::new();
@@ -584,28 +585,59 @@ fn inherit(change: &mut Change, old: &Change) {
     }
 }
 
-/// Notes the leader epochs that the confirmed elections of a plan have replaced. The change can end
-/// only once the metadata shows newer epochs.
-fn note_replaced_epochs(change: &mut Change, plan: &Plan, outcome: &Outcome) {
-    if change.has_ended() {
-        return;
-    }
-
+/// Counts the confirmed elections of a plan, and notes the leader epochs that they have replaced.
+/// The change can go on only once the metadata shows newer epochs.
+fn note_elections(change: &mut Change, plan: &Plan, outcome: &Outcome) {
     for moved in outcome.applied_moves(plan) {
-        if moved.leader != Some(moved.new_leader) {
-            let elected = moved
-                .partitions
-                .iter()
-                .filter(|id| !outcome.has_refused(*id));
-            change
-                .replaced_epochs
-                .push((moved.leader_epoch, elected.collect()));
+        if moved.leader == Some(moved.new_leader) {
+            continue;
+        }
+
+        let partitions = moved.partitions.iter();
+        let elected: PartitionSet = partitions.filter(|id| !outcome.has_refused(*id)).collect();
+        change.leaders_moved = change.leaders_moved.saturating_add(count(elected.len()));
+        if !change.has_ended() {
+            change.replaced_epochs.push((moved.leader_epoch, elected));
         }
     }
 }
 
-/// Notes which throttle rate applies after an attempt to adjust the throttle of a change.
-fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
+/// Notes the partitions to which a plan has only added replicas, although the change's step with
+/// this index also removes some.
+fn note_added_first(change: &mut Change, index: usize, plan: &Plan) {
+    let Some(planned) = change.plan.steps.get(index) else {
+        return;
+    };
+
+    let only_adds: BTreeMap<PartitionId, bool> = change_steps(plan)
+        .flat_map(ChangeStep::moved_partitions)
+        .filter(|sent| sent.adds_replicas())
+        .map(|sent| (sent.partition, sent.removed().next().is_none()))
+        .collect();
+    let added_first = planned
+        .moved_partitions()
+        .iter()
+        .filter(|moved| moved.removed().next().is_some())
+        .map(|moved| moved.partition)
+        .filter(|id| only_adds.get(id) == Some(&true));
+
+    // After a stop, a partition can get its new replicas in the usual way.
+    let earlier = change
+        .added_first
+        .iter()
+        .filter(|id| !only_adds.contains_key(id));
+    change.added_first = earlier.chain(added_first).collect();
+}
+
+fn change_steps(plan: &Plan) -> impl Iterator<Item = &ChangeStep> {
+    plan.steps.iter().filter_map(|step| match &step.action {
+        Action::Change(step) => Some(step),
+        _ => None,
+    })
+}
+
+/// Notes which throttle rates apply after an attempt to adjust the throttle of a change.
+fn note_throttle(change: &mut Change, bytes_per_s: u64, plan: &Plan, status: OutcomeStatus) {
     let planned = change
         .plan
         .preview
@@ -621,6 +653,15 @@ fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
         _ => before.min(bytes_per_s),
     };
     change.throttle_bytes_per_s = (now < planned).then_some(now);
+
+    if status == OutcomeStatus::Done {
+        // The plan leaves out the brokers that are down. They keep their earlier rates.
+        if change.throttled_traffic.is_empty() {
+            change.throttled_traffic = traffic_of_rates(&change.plan.steps, planned);
+        }
+        let traffic = traffic_of_rates(change_steps(plan), bytes_per_s);
+        change.throttled_traffic.extend(traffic);
+    }
 }
 
 /// Counts a failed attempt, and gives up the step or the cleanup after too many in a row.
@@ -686,17 +727,15 @@ fn note_cleanup(change: &mut Change, plan: &Plan) {
             .collect();
     }
 
-    for step in &plan.steps {
-        if let Action::Change(step) = &step.action {
-            change.rates_left_on = &change.rates_left_on - &step.configured_brokers();
-        }
+    for step in change_steps(plan) {
+        change.rates_left_on = &change.rates_left_on - &step.configured_brokers();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::basics::ids::{PartitionId, Person, TopicId};
+    use tanist_model::basics::ids::TopicId;
     use tanist_model::basics::risk::Risk;
     use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
 

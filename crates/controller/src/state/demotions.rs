@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tanist_change_planner::{PlannedWork, moved_partitions};
-use tanist_model::audit::change::ChangeStatus;
+use tanist_change_planner::{PlannedWork, moved_partitions, unread_settings};
+use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::basics::time::{LogTime, millis};
@@ -13,6 +13,8 @@ use tanist_model::change::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_status::Eligibility;
+use tanist_model::failover::outcome::Outcome;
+use tanist_model::failover::plan::{Origin, Plan};
 use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 
 use super::State;
@@ -32,12 +34,10 @@ impl State {
 
         let mut demoted: BTreeSet<BrokerId> = self.demotions.keys().copied().collect();
 
-        // Count the brokers of queued demotions as demoted already. A new change runs after those
-        // demotions, and must not give the brokers their leadership back.
-        for plan in self.queued_plans() {
-            if let ChangeRequest::Demote { brokers, .. } = &plan.request {
-                demoted.extend(brokers);
-            }
+        // Count the brokers of running demotions as demoted, even before their first step.
+        let running = self.changes.values();
+        for change in running.filter(|change| change.status == ChangeStatus::Running) {
+            demoted.extend(self.brokers_to_relieve(change));
         }
 
         let lost_replicas = metadata
@@ -61,7 +61,111 @@ impl State {
                 .unwrap_or_default(),
             orders_before_demotion,
             lost_replicas,
+            unread_settings: unread_settings(self.changes.values(), now),
             ..PlannedWork::default()
+        }
+    }
+
+    /// Returns the changes whose goal is that demoted brokers lead nothing: for each such broker, the
+    /// newest demotion that has taken effect.
+    pub(crate) fn standing_demotions(&self) -> BTreeSet<ChangeId> {
+        let newest = |broker: &BrokerId| {
+            let (id, _) = self.changes.iter().rfind(|(_, change)| {
+                let requested = change.plan.request.demoted();
+                let has_demoted = change.began.is_some()
+                    || change.has_begun()
+                    || change.status == ChangeStatus::Done;
+                has_demoted && requested.is_some_and(|brokers| brokers.contains(broker))
+            })?;
+            Some(*id)
+        };
+        self.demotions.keys().filter_map(newest).collect()
+    }
+
+    /// Returns a demotion of one of these brokers that has not yet reached its goal once, and has not
+    /// ended otherwise.
+    pub(crate) fn open_demotion(&self, brokers: &BTreeSet<BrokerId>) -> Option<ChangeId> {
+        let mut changes = self.changes.iter();
+        let (id, _) = changes.find(|(_, change)| {
+            change.ended_at.is_none() && change.plan.request.demotes_any(brokers)
+        })?;
+        Some(*id)
+    }
+
+    /// Returns the brokers from which a change takes the leadership. Empty unless it is a demotion.
+    /// Once it has been done, this leaves out the brokers whose promotion has started since.
+    pub(crate) fn brokers_to_relieve(&self, change: &Change) -> BTreeSet<BrokerId> {
+        let mut brokers = change.plan.request.demoted().cloned().unwrap_or_default();
+        if change.ended_at.is_none() {
+            return brokers;
+        }
+
+        brokers.retain(|broker| self.demotions.contains_key(broker));
+        for other in self.changes.values() {
+            // A later demotion removes its brokers from `known_demotions`.
+            if let ChangeRequest::Promote { brokers: promoted } = &other.plan.request
+                && (other.status == ChangeStatus::Running || other.has_begun())
+            {
+                brokers
+                    .retain(|own| !(promoted.contains(own) && other.known_demotions.contains(own)));
+            }
+        }
+        brokers
+    }
+
+    /// Notes what a plan means for the demotions. If it is a step of one, its moves are counted, and
+    /// a promotion must restore their replica orders. If it is any other plan, Tanist itself may have
+    /// given its partitions to a demoted broker, so earlier moves of them no longer count.
+    pub(super) fn note_moves_for_demotions(&mut self, plan: &Plan, outcome: &Outcome) {
+        let own = match plan.origin {
+            Origin::Change { change, .. } => self.changes.get_mut(&change),
+            _ => None,
+        };
+        let Some(demotion) = own.filter(|change| change.plan.request.demoted().is_some()) else {
+            return self.forget_moves_away(plan);
+        };
+
+        // Only a tool makes a broker the preferred leader. If the broker was not first in the list,
+        // Kafka has elected it for lack of others.
+        let brokers = demotion.plan.request.demoted().cloned().unwrap_or_default();
+        let moved: Vec<PartitionId> = outcome
+            .applied_moves(plan)
+            .filter(|moved| {
+                moved
+                    .old_replicas
+                    .first()
+                    .is_some_and(|own| brokers.contains(own))
+            })
+            .flat_map(|moved| moved.partitions.iter())
+            .filter(|id| !outcome.has_refused(*id))
+            .collect();
+        let again = moved.iter().filter(|id| demotion.moved_away.contains(id));
+        demotion.moved_away_twice = demotion
+            .moved_away_twice
+            .iter()
+            .chain(again.copied())
+            .collect();
+        demotion.moved_away = demotion.moved_away.iter().chain(moved).collect();
+
+        for moved in plan.moves() {
+            for id in moved.partitions.iter() {
+                let before_failover = self.original_orders.get(&id);
+                let order = before_failover.map_or(&moved.old_replicas, |own| &own.replicas);
+                remember_order(&mut self.orders_before_demotion, id, order);
+            }
+        }
+    }
+
+    fn forget_moves_away(&mut self, plan: &Plan) {
+        let mut touched: Option<BTreeSet<PartitionId>> = None;
+        for change in self.changes.values_mut() {
+            for moved in [&mut change.moved_away, &mut change.moved_away_twice] {
+                if !moved.is_empty() {
+                    let touched =
+                        touched.get_or_insert_with(|| plan.partitions_in_undo().collect());
+                    *moved = moved.iter().filter(|id| !touched.contains(id)).collect();
+                }
+            }
         }
     }
 
@@ -138,11 +242,11 @@ impl State {
                         .retain(|known| !brokers.contains(known));
                 }
 
-                self.remember_orders(&plan);
+                self.keep_out_of_failbacks();
             }
             ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
             ChangeRequest::Promote { .. } => {}
-            _ => self.forget_outdated_orders(&plan),
+            _ => self.replace_outdated_orders(&plan),
         }
     }
 
@@ -152,7 +256,9 @@ impl State {
     /// A saved order stays if the change requests exactly that order, as when the broker was
     /// demoted during a long drain. It also stays if the partition waits for a failback, which
     /// would otherwise leave the demoted broker last in the list for good.
-    fn forget_outdated_orders(&mut self, plan: &ChangePlan) {
+    ///
+    /// If the change wants a demoted broker as a leader, the promotion of that broker elects it.
+    fn replace_outdated_orders(&mut self, plan: &ChangePlan) {
         // If two steps move the same partition, the map keeps the replicas of the later step.
         let requested: BTreeMap<PartitionId, &Vec<BrokerId>> = moved_partitions(plan)
             .map(|moved| (moved.partition, &moved.to))
@@ -161,11 +267,18 @@ impl State {
         self.orders_before_demotion.retain(|id, order| {
             self.original_orders.contains_key(id) || requested.get(id).is_none_or(|to| *to == order)
         });
+        for (id, order) in requested {
+            if order
+                .first()
+                .is_some_and(|first| self.demotions.contains_key(first))
+            {
+                self.orders_before_demotion.insert(id, order.clone());
+            }
+        }
     }
 
-    /// Remembers the replica orders from before a demotion, and keeps failbacks from electing a
-    /// demoted broker.
-    fn remember_orders(&mut self, plan: &ChangePlan) {
+    /// Keeps failbacks from electing a demoted broker. Its promotion restores those replica orders.
+    fn keep_out_of_failbacks(&mut self) {
         let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
         let orders = &mut self.orders_before_demotion;
 
@@ -174,12 +287,6 @@ impl State {
                 remember_order(orders, *id, &original.replicas);
                 original.replicas = with_demoted_last(&original.replicas, is_demoted);
             }
-        }
-
-        for moved in moved_partitions(plan) {
-            let before_failover = self.original_orders.get(&moved.partition);
-            let order = before_failover.map_or(&moved.from, |original| &original.replicas);
-            remember_order(orders, moved.partition, order);
         }
     }
 
@@ -248,7 +355,7 @@ mod tests {
             .orders_before_demotion
             .extend([(same, order([1, 2])), (different, order([2, 1]))]);
 
-        state.forget_outdated_orders(&drain);
+        state.replace_outdated_orders(&drain);
 
         let kept: Vec<_> = state.orders_before_demotion.keys().collect();
         assert_eq!(kept, [&same]);

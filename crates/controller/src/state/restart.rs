@@ -1,14 +1,33 @@
 //! How the audit records about a rolling restart alter the replicated state.
 
-use tanist_model::audit::record::AuditRecord;
+use tanist_model::audit::record::{AuditRecord, Body, OLDEST_RECORD_VERSION};
 use tanist_model::basics::ids::Actor;
 use tanist_model::change::restart::{
     KafkaProcess, Restart, RestartEvent, RestartPhase, RestartStatus, RestartStep, RestartStop,
 };
+use tanist_model::failover::decision::DecidedAction;
 
 use super::State;
 
 impl State {
+    /// Makes a rolling restart check the cluster again before its next step, if a plan or an incident
+    /// has begun since its last check.
+    pub(super) fn outdate_restart_check(&mut self, record: &AuditRecord) {
+        let is_news = match &record.body {
+            Body::IncidentOpened(_) | Body::FailedAgain(_) => true,
+            Body::Decided(decision) => matches!(decision.verdict, DecidedAction::Act { .. }),
+            _ => false,
+        };
+
+        // All nodes must agree on `last_record`, and those that write only format 1 lack this rule.
+        if is_news
+            && record.version > OLDEST_RECORD_VERSION
+            && let Some(restart) = self.restart.as_mut().filter(|own| !own.has_ended())
+        {
+            restart.last_record = self.head.index;
+        }
+    }
+
     pub(super) fn apply_restart(&mut self, record: &AuditRecord, event: &RestartEvent, by: &Actor) {
         if let RestartEvent::Began {
             call,

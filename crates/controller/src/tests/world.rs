@@ -158,6 +158,7 @@ impl World {
             colocated_brokers: BTreeSet::new(),
             llm_review: review,
             isolate_after: None,
+            bootstrap_servers: Vec::new(),
             pause_file: PauseFile::Absent,
         };
 

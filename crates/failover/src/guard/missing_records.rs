@@ -278,7 +278,8 @@ impl PlanLoss {
         loss
     }
 
-    /// Counts the reassignments that remove a leader's replica.
+    /// Counts the reassignments that remove a leader's replica. Tanist sends them only if it cannot
+    /// move the leadership first, because a replica is on a cordoned or unregistered broker.
     ///
     /// Kafka itself then elects a new leader once the added replicas are in sync. Tanist cannot
     /// choose that moment. So it counts the next leader's present lag, and does not begin the

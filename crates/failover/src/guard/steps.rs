@@ -263,11 +263,24 @@ fn check_reassignments(
             objections.insert(Objection::ClusterStateChanged);
         }
 
+        // Kafka would elect whoever is first, at a moment that Tanist cannot choose, and without
+        // the limit for deleted records. So the leadership must have moved before, unless Kafka
+        // accepts no new order of these replicas.
+        let leader = partition.leader;
+        let can_be_reordered = partition.replicas.iter().all(|broker| {
+            context.is_registered(*broker) && !context.snapshot.cordoned.contains(broker)
+        });
+        if can_be_reordered && leader.is_some_and(|leader| !change.to.contains(&leader)) {
+            objections.insert(Objection::ClusterStateChanged);
+        }
+
         let min_isr = partition
             .min_isr(metadata.topics.get(&id.topic))
             .unwrap_or(1);
         let different: BTreeSet<&BrokerId> = change.to.iter().collect();
-        if different.len() < change.to.len() || different.len() < min_isr {
+        // Removing what was added a moment ago does not lower the replication factor.
+        let keeps_factor = context.snapshot.constraints.added_first.contains(&id);
+        if different.len() < change.to.len() || (different.len() < min_isr && !keeps_factor) {
             too_few.push(id);
         }
     }

@@ -985,7 +985,7 @@ fn objections_to_change(
         despite: despite.into_iter().collect(),
         excess_records: 0,
     };
-    let plan = plan_leader_moves(origin, &p0_to_b1(), snapshot, policy).unwrap();
+    let plan = plan_leader_moves(origin, move_p0_to_b1(), snapshot, policy).unwrap();
 
     let objections = held(guard(&plan, None, snapshot, policy));
     assert_eq!(objections, recheck(&plan.steps[0], &plan, snapshot, policy));
@@ -1079,7 +1079,7 @@ fn throttle_leaves_an_undo_to_a_person() {
     let incident = IncidentId(5);
     let by = Person("ann".to_owned());
     let origin = Origin::Undo { incident, by };
-    let plan = plan_leader_moves(origin, &p0_to_b1(), &snapshot, &policy).unwrap();
+    let plan = plan_leader_moves(origin, move_p0_to_b1(), &snapshot, &policy).unwrap();
 
     let ruling = guard(&plan, None, &snapshot, &policy);
     assert!(ruling.blocking_followers().is_some());
@@ -1125,4 +1125,14 @@ fn silent_broker_must_stay_in_an_isr_of_two() {
     let (plan, ..) = allowed_plan(&format!("{two_replicas}{silent}"));
     let actions: Vec<_> = plan.steps.iter().map(|step| step.action.name()).collect();
     assert_eq!(actions, ["ReorderAndElect"]);
+}
+
+fn move_p0_to_b1() -> crate::plan::LeaderMoves {
+    let [original] = p0_to_b1();
+    let change = ReplicaChange {
+        partition: partition(0),
+        from: Vec::new(),
+        to: original.replicas,
+    };
+    vec![change].into()
 }

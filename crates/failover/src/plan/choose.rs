@@ -259,7 +259,7 @@ fn choose<'a>(
 
 /// Looks up the offsets and rates of partitions, which must come in sorted order. A separate search
 /// per partition would take longer than scoring it.
-struct Lookups<'a> {
+pub(super) struct Lookups<'a> {
     log_end_offsets: SortedLookup<'a, LogEndOffset>,
     fresh_log_end_offsets: SortedLookup<'a, LogEndOffset>,
     records_in: SortedLookup<'a, u64>,
@@ -268,7 +268,7 @@ struct Lookups<'a> {
 }
 
 impl<'a> Lookups<'a> {
-    fn new(snapshot: &'a Snapshot) -> Self {
+    pub(super) fn new(snapshot: &'a Snapshot) -> Self {
         Self {
             log_end_offsets: snapshot.log_end_offsets.sorted_lookup(),
             fresh_log_end_offsets: snapshot.fresh_log_end_offsets.sorted_lookup(),
@@ -289,7 +289,12 @@ impl<'a> Lookups<'a> {
         &self.ends
     }
 
-    fn load(&mut self, id: &PartitionId, partition: &Partition, kind: TopicKind) -> PartitionLoad {
+    pub(super) fn load(
+        &mut self,
+        id: &PartitionId,
+        partition: &Partition,
+        kind: TopicKind,
+    ) -> PartitionLoad {
         PartitionLoad {
             records_per_s: fastest_rate(&mut self.records_in, id, partition),
             bytes_per_s: fastest_rate(&mut self.bytes_in, id, partition),
@@ -418,15 +423,17 @@ fn fastest_rate(rates: &mut SortedLookup<'_, u64>, id: &PartitionId, partition: 
 /// Groups partitions with the same scores and the same choice. There are few groups with tens of
 /// thousands of partitions. The exact lag differs in each partition, so it is no part of the key.
 #[derive(Debug, Default)]
-struct ChoiceGroups(BTreeMap<(ChoiceResult, Vec<(BrokerId, CandidateResult)>), ChoiceGroup>);
+pub(super) struct ChoiceGroups(
+    BTreeMap<(ChoiceResult, Vec<(BrokerId, CandidateResult)>), ChoiceGroup>,
+);
 
 /// What the partitions of a [`LeaderChoice`] have in common, apart from the scores.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ChoiceResult {
-    chosen: Option<BrokerId>,
-    kafka_choice: Option<BrokerId>,
-    log_end_offsets: Option<LogEndOffsetsAge>,
-    gives_up_records: bool,
+pub(super) struct ChoiceResult {
+    pub(super) chosen: Option<BrokerId>,
+    pub(super) kafka_choice: Option<BrokerId>,
+    pub(super) log_end_offsets: Option<LogEndOffsetsAge>,
+    pub(super) gives_up_records: bool,
 }
 
 #[derive(Debug, Default)]
@@ -437,7 +444,7 @@ struct ChoiceGroup {
 }
 
 impl ChoiceGroups {
-    fn add(
+    pub(super) fn add(
         &mut self,
         result: ChoiceResult,
         candidates: &[Candidate],
@@ -463,7 +470,7 @@ impl ChoiceGroups {
         }
     }
 
-    fn finish(self, snapshot: &Snapshot) -> Vec<LeaderChoice> {
+    pub(super) fn finish(self, snapshot: &Snapshot) -> Vec<LeaderChoice> {
         let mut choices = Vec::new();
         for ((result, _), mut group) in self.0 {
             for candidate in &mut group.candidates {
@@ -496,7 +503,7 @@ pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
 
 /// Returns `true` if Kafka accepts a list of these replicas. It refuses unregistered brokers and
 /// brokers whose log directories are all cordoned, even if only the order changes.
-pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
+pub fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
     replicas.iter().all(|broker| {
         let known = snapshot.metadata.brokers.get(broker);
         let registered =
@@ -528,7 +535,7 @@ pub(super) fn records_at_risk(
         .collect()
 }
 
-fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
+pub(super) fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
     candidates
         .iter()
         .filter_map(|candidate| Some((candidate.broker, candidate.score()?)))

@@ -34,15 +34,19 @@ pub struct ChangeSummary {
     pub status: ChangeStatus,
     pub approvals: BTreeSet<Person>,
     pub approvals_needed: u8,
-    /// An estimate from the sizes of the partitions and the reassignment throttle, if there is one.
+    /// How long Kafka still moves data, from the measured growth of the new replicas. Until that is
+    /// measured, it comes from the throttle. `None` if they do not catch up.
     pub seconds_left: Option<u64>,
     /// How many partitions still have to be reassigned, and how many there are in all steps.
     pub reassigning: Option<(u32, u32)>,
+    /// What Kafka has carried out so far. `None` until the change has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<ChangeProgress>,
     /// Why Tanist cannot act on the change's status at the moment. For example, it cannot yet stop
     /// the reassignments of a paused change.
     pub waits: Option<ChangeWait>,
-    /// The reassignment throttle, if Tanist has lowered it because other replicas had fallen
-    /// behind.
+    /// The rate at which new replicas catch up, if Tanist has lowered it because other replicas had
+    /// fallen behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
     /// Whether an AI assistant has suggested the change in the name of the person in `by`.
@@ -54,6 +58,16 @@ pub struct ChangeSummary {
     /// A lower bound for the records that the elections of this change have deleted.
     #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
     pub deleted_records: u64,
+}
+
+/// What Kafka has carried out of a change that has begun.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeProgress {
+    pub steps_done: u16,
+    /// How many elections the change has made. `None` if its plan moves no leaders.
+    pub leaders_moved: Option<u32>,
+    /// Whether a step is under way. It can take effect even after the change has ended.
+    pub is_sending: bool,
 }
 
 /// Why an open change makes no progress at the moment.
@@ -79,6 +93,27 @@ pub enum ChangeWait {
 }
 
 impl ChangeSummary {
+    /// Returns whether the change may run, but cannot go on at the moment.
+    pub fn is_held(&self) -> bool {
+        self.id.is_some() && self.status == ChangeStatus::Running && self.waits.is_some()
+    }
+
+    /// Returns whether the change has replicas left to move, and does not wait for its turn.
+    pub fn is_reassigning(&self) -> bool {
+        let is_queued = matches!(self.waits, Some(ChangeWait::OtherChange(_)));
+        self.status == ChangeStatus::Running
+            && self.reassigning.is_some_and(|(left, _)| left > 0)
+            && (!is_queued || self.progress.is_some())
+    }
+
+    /// Returns whether Kafka has carried out any of the change.
+    pub fn has_had_effect(&self) -> bool {
+        self.status == ChangeStatus::Done
+            || self
+                .progress
+                .is_some_and(|progress| progress.steps_done > 0)
+    }
+
     /// Returns the followers for which the guard holds back the elections of this running change.
     /// `None` if the change does not wait for such followers.
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {

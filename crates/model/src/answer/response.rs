@@ -258,6 +258,11 @@ pub enum RequestRefusal {
     AlreadyApproved {
         by: Person,
     },
+    /// The change cannot be approved or resumed, because this person has rejected it.
+    ChangeRejected {
+        change: ChangeId,
+        by: Person,
+    },
     /// This person has requested the change, and the settings ask for the approval of another one.
     OwnRequest {
         by: Person,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::impact::{Impact, TopicCounts};
 use super::replication::Lag;
-use crate::basics::ids::{BrokerId, ChangeId, ControllerId, IncidentId};
+use crate::basics::ids::{Actor, BrokerId, ChangeId, ControllerId, IncidentId};
 use crate::basics::time::OptionalMillis;
 use crate::failover::plan::PlanDigest;
 use crate::failover::replication::TightThrottle;
@@ -82,6 +82,8 @@ pub enum RestartObjection {
     ControllerMajority {
         not_following: BTreeSet<ControllerId>,
     },
+    /// A rolling restart has not ended. It may stop another broker at any moment.
+    RollingRestart { by: Actor },
     /// Tanist is changing the cluster.
     PlanRunning { plan: PlanDigest },
     /// Kafka moves replicas for a change. If a broker stops, the reassignment can begin again from

@@ -56,6 +56,9 @@ pub struct StatusView {
     pub works_again_for: Option<Duration>,
     /// `None` before the first audit record.
     pub cluster: Option<ClusterId>,
+    /// The `bootstrap.servers` of this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bootstrap_servers: Vec<String>,
     pub trio_leader: Option<NodeId>,
     pub term: Term,
     pub quorum: Quorum,

@@ -17,6 +17,7 @@ use crate::failover::outcome::StepRefusal;
 use crate::failover::replication::{BlockingFollowers, ElectionObstacle};
 use crate::failover::review::{HoldReason, Review};
 use crate::kafka::metadata::PartitionSet;
+use crate::kafka::throttle::ThrottledTraffic;
 
 /// A change as every Tanist node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -58,6 +59,19 @@ pub struct Change {
     pub known_demotions: BTreeSet<BrokerId>,
     /// How many steps Kafka has accepted.
     pub steps_done: u16,
+    /// How many elections of this change Kafka has carried out.
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub leaders_moved: u32,
+    /// The partitions that this demotion has moved away from its brokers, and those that it has had
+    /// to move a second time. A partition leaves both sets if Tanist moves it for another reason.
+    #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
+    pub moved_away: PartitionSet,
+    #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
+    pub moved_away_twice: PartitionSet,
+    /// The partitions to which this change has added the new replicas without removing the old
+    /// ones, because no replica that stays could take over from the leader.
+    #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
+    pub added_first: PartitionSet,
     /// The partitions that this change has given another leader, grouped by their leader epoch
     /// before that election. Metadata that still shows such an epoch is too old to judge the
     /// change. Empty once the change has ended.
@@ -81,15 +95,19 @@ pub struct Change {
     pub failed_attempts: u16,
     /// When the first step was planned, and the cluster at that time.
     pub began: Option<(LogTime, Measurement)>,
-    /// When the change was done, or ended otherwise.
+    /// When the change was last done, or ended otherwise. A demotion that runs again keeps it.
     pub ended_at: Option<LogTime>,
     /// What the change has done to the cluster. Tanist measures it some minutes after the change
     /// has ended.
     pub effect: Option<ChangeEffect>,
     pub measured_at: Option<LogTime>,
-    /// The reassignment throttle, if Tanist has lowered it.
+    /// The rate at which new replicas catch up, if Tanist has lowered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_s: Option<u64>,
+    /// The traffic that the brokers' throttle rates allow for, once Tanist has adjusted them. Until
+    /// then, the plan has it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub throttled_traffic: ThrottledTraffic,
     /// The throttles that somebody else had set before this change replaced them. Each entry is the
     /// change of a setting that restores one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -129,6 +147,7 @@ pub enum ChangeStatus {
         by: Person,
         reason: String,
     },
+    /// The goal was reached. A demotion runs again whenever its brokers get leadership.
     Done,
     Rejected {
         by: Person,
@@ -171,6 +190,11 @@ impl ChangeStatus {
                 why: ChangeRefusal::Unfinished(_)
             }
         )
+    }
+
+    /// Returns whether a change has ended because its goal held already.
+    pub fn is_fulfilled(&self) -> bool {
+        matches!(self, Self::OutOfDate { why } if why.is_fulfilled())
     }
 
     /// Returns whether a change with this status has ended. A paused one has not.
@@ -269,6 +293,10 @@ impl Change {
             deleted_records: 0,
             known_demotions: BTreeSet::new(),
             steps_done: 0,
+            leaders_moved: 0,
+            moved_away: PartitionSet::default(),
+            moved_away_twice: PartitionSet::default(),
+            added_first: PartitionSet::default(),
             replaced_epochs: Vec::new(),
             other_leaders: BTreeMap::new(),
             needs_cleanup: false,
@@ -280,6 +308,7 @@ impl Change {
             effect: None,
             measured_at: None,
             throttle_bytes_per_s: None,
+            throttled_traffic: ThrottledTraffic::new(),
             foreign_throttles: Vec::new(),
             unthrottled_at: None,
             excess_records: 0,
@@ -361,20 +390,6 @@ impl Change {
         }
 
         Some(step)
-    }
-
-    /// Estimates how long Kafka still moves data, if `left` of `all` partitions are not reassigned
-    /// yet.
-    pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
-        let preview = &self.plan.preview;
-        let seconds = preview.seconds?;
-        let planned = preview.throttle_bytes_per_s?;
-        let seconds = seconds
-            .checked_mul(u64::from(left))?
-            .checked_div(u64::from(all))?;
-        // The reassignment takes longer than planned if Tanist has lowered the throttle since.
-        let slower = planned.checked_div(self.throttle_bytes_per_s.unwrap_or(planned))?;
-        seconds.checked_mul(slower).filter(|seconds| *seconds > 0)
     }
 
     /// Returns whether Kafka has accepted a step, or may have.

@@ -13,7 +13,7 @@ use crate::basics::ids::{BrokerId, PartitionId, TopicId};
 use crate::basics::input::TopicName;
 use crate::basics::risk::Risk;
 use crate::change::recovery::{PartitionRecovery, Unrecovered};
-use crate::kafka::metadata::{NamedPartitions, PartitionSet};
+use crate::kafka::metadata::{NamedPartitions, PartitionSet, has_same_brokers};
 use crate::settings::people::PersonSetting;
 
 /// What a change does, step by step, and what it costs.
@@ -45,6 +45,12 @@ impl ChangePlan {
         self.steps.iter().map(count).sum()
     }
 
+    /// Returns whether the change waits for its turn, because only one moves partitions at a time. A
+    /// demotion does not: it runs between the steps of the others.
+    pub fn is_queued(&self) -> bool {
+        self.request.demoted().is_none() && self.partition_count() > 0
+    }
+
     /// Returns how much room the plan takes in the replicated state. The unit is the size of one
     /// moved partition. A recovered partition counts four times, because the plan also describes
     /// its surviving replicas.
@@ -64,6 +70,17 @@ impl ChangePlan {
             _ => None,
         });
         steps.flatten()
+    }
+
+    /// Returns whether the plan gives partitions other leaders.
+    pub fn moves_leaders(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            ChangeStep::MoveLeaders { .. } => true,
+            step => step.moved_partitions().iter().any(|moved| {
+                let preferred = moved.from.first();
+                preferred.is_some_and(|leader| !moved.to.contains(leader))
+            }),
+        })
     }
 
     /// Returns whether the steps from this index on only move leaders.
@@ -239,6 +256,16 @@ impl ReplicaChange {
         self.adds_replicas() || self.removed().next().is_some()
     }
 
+    /// Returns the old replicas, followed by the new ones.
+    pub fn halfway(&self) -> Vec<BrokerId> {
+        self.from.iter().copied().chain(self.added()).collect()
+    }
+
+    /// Returns whether these are the old and the new replicas together, in any order.
+    pub fn is_halfway(&self, replicas: &[BrokerId]) -> bool {
+        has_same_brokers(replicas, &self.halfway())
+    }
+
     /// Returns the brokers that get a new replica.
     pub fn added(&self) -> impl Iterator<Item = BrokerId> + '_ {
         self.to
@@ -300,8 +327,17 @@ impl ChangeStep {
 pub struct ChangePreview {
     /// Bytes to move between brokers. `None` if the sizes of some replicas are unknown.
     pub bytes: Option<u64>,
-    /// The limit for the traffic of each broker while data is moved.
+    /// How fast new replicas may catch up, for each broker. Its throttle rate is this plus the
+    /// traffic of the moved partitions.
     pub throttle_bytes_per_s: Option<u64>,
+    /// The most that a broker sends or fetches to keep up with the producers of the moved
+    /// partitions. 0 without a throttle.
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub traffic_bytes_per_s: u64,
+    /// The replication factor that the whole topic had, if the change sets another one. An undo
+    /// also gives it to partitions that were added since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_factor: Option<u16>,
     /// How long the reassignment takes at the rate in `throttle_bytes_per_s`.
     pub seconds: Option<u64>,
     /// The fullest disk of the cluster after the change.
@@ -485,12 +521,13 @@ pub struct ChangedSince {
 pub enum ChangeStage {
     /// The step with this index.
     Step(u16),
-    /// Changes the reassignment throttle, because other replicas have fallen behind or caught up.
+    /// Adjusts the throttle: the traffic of the moved partitions has risen, or other replicas have
+    /// fallen behind or caught up. `bytes_per_s` is the part of the rates that is for catching up.
     Throttle {
         bytes_per_s: u64,
     },
-    /// Cancels the reassignments, because the change is paused or a broker has failed. Then
-    /// restores the order of the replicas.
+    /// Cancels reassignments, because the change is paused or they must not end now. If the change
+    /// has stopped, then restores the replica lists.
     StopReassigning,
     Cleanup,
 }

@@ -25,8 +25,7 @@ pub struct ExcludedBrokers {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Remainder {
-    /// These demoted brokers still lead partitions, although the plan did not say that they would
-    /// keep them.
+    /// These demoted brokers lead partitions again, although Tanist has moved them away twice.
     Leaders {
         brokers: BTreeSet<BrokerId>,
         partitions: NamedPartitions,
@@ -208,8 +207,8 @@ pub enum ChangeRefusal {
     OnlyForAdmins,
     /// The undo has nothing left to restore, because somebody has since changed all of it again.
     ChangedSince(ChangedSince),
-    /// The change to undo has not ended yet. An undo now would let Kafka move all the data first,
-    /// and then move it back.
+    /// The request depends on a change that has not ended: it would undo that change, or only that
+    /// change is going to reach its goal.
     NotEnded {
         change: ChangeId,
     },
@@ -243,4 +242,15 @@ pub enum ChangeRefusal {
     TooManySuggestions,
     /// Tanist does not know the cluster yet.
     ClusterUnknown,
+}
+
+impl ChangeRefusal {
+    /// Returns whether there is no plan only because the goal of the request holds already. Such a
+    /// request succeeds, so that a script can be run twice.
+    pub fn is_fulfilled(&self) -> bool {
+        matches!(
+            self,
+            Self::NothingToChange | Self::NotDemoted { .. } | Self::NothingToRecover
+        )
+    }
 }

@@ -124,9 +124,18 @@ impl ChangeRequest {
         matches!(self, Self::Demote { .. } | Self::Promote { .. })
     }
 
+    /// Returns the brokers that the request demotes, or `None` if it is no demotion.
+    pub fn demoted(&self) -> Option<&BTreeSet<BrokerId>> {
+        match self {
+            Self::Demote { brokers, .. } => Some(brokers),
+            _ => None,
+        }
+    }
+
     /// Returns whether this request demotes one of these brokers.
     pub fn demotes_any(&self, of: &BTreeSet<BrokerId>) -> bool {
-        matches!(self, Self::Demote { brokers, .. } if !brokers.is_disjoint(of))
+        self.demoted()
+            .is_some_and(|brokers| !brokers.is_disjoint(of))
     }
 
     /// Returns the promotion that undoes a demotion, and the other way round. `None` for other

@@ -40,8 +40,8 @@ pub struct Restart {
     pub options: RestartOptions,
     pub status: RestartStatus,
     pub processes: BTreeMap<KafkaProcess, RestartPhase>,
-    /// The newest audit record about this restart. The nodes accept a step only if its sender has
-    /// seen this record.
+    /// The newest audit record about this restart, a plan or an incident. The nodes accept a step
+    /// only if its sender has seen this record.
     pub last_record: RecordIndex,
     pub last_record_at: LogTime,
     /// When it began and when its newest audit record was written, in milliseconds since 1970 UTC.

@@ -157,6 +157,12 @@ impl Snapshot {
             .or(is_read.then(MissingRecords::default))
     }
 
+    /// Returns whether Kafka's list of reassignments or the metadata shows a reassignment.
+    pub fn is_being_reassigned(&self, id: &PartitionId) -> bool {
+        let partition = self.metadata.partitions.get(id);
+        self.reassigning.contains(id) || partition.is_some_and(|partition| partition.reassigning)
+    }
+
     /// Returns whether writes to the partition have waited for this follower for seconds.
     pub fn writes_wait_for(&self, follower: BrokerId, id: &PartitionId) -> bool {
         self.stalled_followers
@@ -257,6 +263,9 @@ pub struct ActiveConstraints {
     /// Brokers that people have demoted. They are the last choice as new leaders.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub demoted: BTreeSet<BrokerId>,
+    /// The partitions to which a running change has added replicas before it removes the old ones.
+    #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
+    pub added_first: PartitionSet,
     /// The incident whose plan is running. Only one disruptive plan runs at a time.
     pub in_flight: Option<IncidentId>,
     /// What Tanist remembers about brokers that have failed.

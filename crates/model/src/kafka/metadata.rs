@@ -195,6 +195,18 @@ pub struct PartitionSet(Vec<(TopicId, PartitionRange)>);
 pub struct PartitionRange(pub i32, pub i32);
 
 impl ClusterMetadata {
+    /// Returns these partitions by the names of their topics. A topic that is not known is named by
+    /// its ID.
+    pub fn named(&self, partitions: impl IntoIterator<Item = PartitionId>) -> NamedPartitions {
+        let mut named = NamedPartitions::new();
+        for id in partitions {
+            let topic = self.topics.get(&id.topic);
+            let name = topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
+            named.entry(name).or_default().insert(id.number);
+        }
+        named
+    }
+
     /// Returns the topics that somebody may have meant by a name that does not exist. The best one
     /// comes first.
     pub fn topics_like(&self, name: &str) -> Vec<String> {

@@ -55,6 +55,12 @@ impl<T: Copy> PerReplica<T> {
             .filter_map(move |(broker, own)| Some((*broker, find(own, &partition)?)))
     }
 
+    /// Returns the values of all replicas on a broker.
+    pub fn broker_values(&self, broker: BrokerId) -> impl Iterator<Item = T> + '_ {
+        let own = self.0.get(&broker).into_iter().flat_map(|own| own.iter());
+        own.map(|(_, value)| *value)
+    }
+
     /// Returns the brokers that have values.
     pub fn brokers(&self) -> impl Iterator<Item = BrokerId> + '_ {
         self.0.keys().copied()

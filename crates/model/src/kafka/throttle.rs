@@ -1,6 +1,6 @@
 //! Replication throttles (KIP-73). They limit how fast replicas outside the ISR catch up.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::metadata::PartitionSet;
@@ -18,6 +18,11 @@ pub const THROTTLED_REPLICAS: [&str; 2] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
+
+/// What each broker sends and fetches for throttled partitions to keep up with their producers, in
+/// bytes per second and in the order of [`THROTTLE_RATES`]. Kafka counts this traffic against the
+/// rates, so only the rest is left for replicas that catch up.
+pub type ThrottledTraffic = BTreeMap<BrokerId, [u64; 2]>;
 
 /// Reassignments that a throttle delays too much.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -57,7 +57,7 @@ pub const TANIST_SETTINGS: [TanistSetting; 7] = [
     setting(
         "change.throttle",
         BolderValue::Higher,
-        "how much each broker may send and receive per second for a change",
+        "how fast new replicas may catch up, per broker and on top of their traffic",
     ),
     setting(
         "detect.timeout",

@@ -250,7 +250,7 @@ impl BrokerLogDirs {
     }
 
     /// Like [`Self::rate`], but 0 for an idle replica. `None` if the growth is not measured yet.
-    pub(super) fn measured_rate(&self, partition: &PartitionId) -> Option<u64> {
+    pub fn measured_rate(&self, partition: &PartitionId) -> Option<u64> {
         let is_measured =
             self.replica_bytes(partition).is_some() && !self.unmeasured.contains(partition);
         is_measured.then(|| self.rate(partition).unwrap_or(0))

@@ -163,6 +163,29 @@ impl Readings {
         })
     }
 
+    /// Returns the partitions in which a new leader would have to wait for an in-sync follower,
+    /// because that broker uses up its throttle with a reassignment, or has just done so.
+    pub fn throttled_by_reassignments(&self) -> PartitionSet {
+        let Some(metadata) = self.metadata() else {
+            return PartitionSet::default();
+        };
+
+        let mut throttled = Vec::new();
+        for (follower, fetches) in &self.throttled_fetches {
+            let (in_sync, behind): (Vec<_>, Vec<_>) = fetches
+                .partitions
+                .iter()
+                .filter_map(|id| Some((id, metadata.partitions.get(&id)?)))
+                .partition(|(_, partition)| partition.isr.contains(follower));
+            let is_used_up = self.throttled_reassignment_at.contains_key(follower)
+                || behind.iter().any(|(_, partition)| partition.reassigning);
+            if is_used_up && self.follower_throttle(*follower).is_some() {
+                throttled.extend(in_sync.iter().map(|(id, _)| *id));
+            }
+        }
+        throttled.into_iter().collect()
+    }
+
     /// Updates the peak traffic of the busiest broker. Must be called after each reading of log
     /// directories.
     pub(super) fn note_peak_traffic(&mut self, now: Timestamp) {
@@ -232,7 +255,7 @@ impl Readings {
 
     /// Returns how many bytes per second producers write to a partition. `None` if that is not
     /// measured yet.
-    fn traffic(&self, id: &PartitionId, partition: &Partition) -> Option<u64> {
+    pub fn traffic(&self, id: &PartitionId, partition: &Partition) -> Option<u64> {
         let Some(leader) = partition.leader else {
             return Some(0);
         };

@@ -21,8 +21,8 @@ pub use brokers::{
     recovered, slow_brokers,
 };
 pub use changes::{
-    broken_rule, change_with_loss, failback_with_loss, harmful_change, held_change,
-    slow_replication_alert, stopped_change, stopped_restart,
+    broken_rule, change_behind_paused, change_with_loss, failback_with_loss, harmful_change,
+    held_change, slow_replication_alert, stopped_change, stopped_restart,
 };
 pub use listing::{alert_log_line, open_alerts};
 pub use outages::{

@@ -335,6 +335,11 @@ fn refusal_text(why: &RequestRefusal) -> Text {
                 escape(&by.0)
             )
         }
+        RequestRefusal::ChangeRejected { change, by } => text!(
+            "{} has rejected {change}, so it cannot run. To see its request: {}",
+            escape(&by.0),
+            actions::show_change(*change)
+        ),
         RequestRefusal::AlreadyApproved { by } => {
             text!(
                 "{} has already approved this plan: a different person must approve it too",

@@ -8,6 +8,7 @@ use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::change::restart::RestartStop;
+use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::replication::BlockingFollowers;
 use tanist_model::failover::review::Review;
 use tanist_model::kafka::metadata::ClusterMetadata;
@@ -18,8 +19,8 @@ use super::affected::few_or_count;
 use crate::render::change::effect::worse_text;
 use crate::render::change::recovery::after_other_replica;
 use crate::render::change::restart::stop_text;
-use crate::render::change::status::why_stopped;
-use crate::render::formatting::{bytes_text, capitalized, join_and};
+use crate::render::change::status::{MOVED_BACK, is_moved_back, why_stopped};
+use crate::render::formatting::{TopicNames, bytes_text, capitalized, join_and};
 use crate::render::sentences;
 use crate::{Text, actions, text};
 
@@ -52,9 +53,38 @@ pub fn harmful_change(
     )
 }
 
+/// Describes a running change that cannot go on.
+pub fn held_change(change: ChangeId, why: &Inaction, metadata: &ClusterMetadata) -> AlertText {
+    if let Some(followers) = why.blocking_followers() {
+        return held_elections(change, followers);
+    }
+
+    let why = sentences::inaction(why, &TopicNames::from_metadata(metadata));
+    let details = vec![
+        text!(
+            "{}. The change continues by itself when the cause is gone.",
+            why.map_start(capitalized)
+        ),
+        text!("Details: {}", actions::show_change(change)),
+    ];
+    AlertText::new(format!("{change} cannot go on"), details)
+}
+
+/// Describes a change that waits for another one, which a person has paused.
+pub fn change_behind_paused(change: ChangeId, paused: ChangeId) -> AlertText {
+    let details = vec![
+        text!("To continue {paused}: {}", actions::resume_change(paused)),
+        text!("Details: {}", actions::show_change(change)),
+    ];
+    AlertText::new(
+        format!("{change} waits for {paused}, which is paused"),
+        details,
+    )
+}
+
 /// Describes a change that waits, because new leaders could delete records or stop writes.
 /// `followers` names the brokers that cause this risk.
-pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText {
+fn held_elections(change: ChangeId, followers: &BlockingFollowers) -> AlertText {
     let details = vec![
         text!(
             "{}. The change continues by itself when the cause is gone.",
@@ -117,6 +147,8 @@ pub fn stopped_change(
     );
     let next = if is_refused {
         "Correct this, then request it again"
+    } else if is_moved_back(status) {
+        MOVED_BACK
     } else {
         "Request it again"
     };

@@ -177,6 +177,12 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
                 actions::show_plan(plan)
             )
         }
+        RestartObjection::RollingRestart { by } => text!(
+            "the rolling restart of {} has not ended, and can stop another broker at any moment: \
+             see `{}`",
+            escape(by.name()),
+            actions::command("tanist restart status")
+        ),
         RestartObjection::Reassigning {
             change,
             seconds_left,

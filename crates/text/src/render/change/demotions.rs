@@ -64,7 +64,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
     let leads: Text = match led {
         0 => Text::default(),
         _ => text!(
-            ", but leads {} (to move them: {})",
+            ", but leads {} (to see why, or to move them: {})",
             count_text(led, "partition"),
             actions::command(format!("tanist failover {broker}"))
         ),

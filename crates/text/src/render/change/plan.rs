@@ -253,6 +253,8 @@ mod tests {
 
         let preview = ChangePreview {
             retention: None,
+            traffic_bytes_per_s: 0,
+            old_factor: None,
             bytes: Some(12_300_000_000),
             throttle_bytes_per_s: Some(50_000_000),
             seconds: Some(246),
@@ -434,6 +436,7 @@ mod tests {
 
               does    b2 leads: orders-0..39
               costs   moves no data
+                      moving a leader can delete some of its newest acks=1 records
               safety  2 replicas; min.insync.replicas is 2; the broker with the most leaders has 104 % of the
                         mean, now 200 %
               undo    tanist change undo CHANGE

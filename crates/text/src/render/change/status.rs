@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait, WAIT_AFTER_FAILURE};
+use tanist_model::answer::change::{
+    ChangeProgress, ChangeSummary, ChangeView, ChangeWait, WAIT_AFTER_FAILURE,
+};
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::plan::ChangePlan;
-use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::refusal::{ChangeRefusal, Remainder};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::review::HoldReason;
 use tanist_model::kafka::metadata::ClusterMetadata;
@@ -26,6 +28,10 @@ use crate::{Text, actions, text};
 
 /// A list shows this many changes.
 const LISTED_MAX: usize = 30;
+
+/// What to do about a demotion that has stopped because its brokers keep getting leadership.
+pub(crate) const MOVED_BACK: &str = "Another tool has moved the leadership back twice. Stop that \
+    tool, then request the failover again";
 
 /// Returns one line for each change.
 pub(crate) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
@@ -234,15 +240,10 @@ fn progress(change: &ChangeSummary) -> Text {
         )
     });
     let reassigned = reassigned.unwrap_or_default();
-    let slower = change
-        .throttle_bytes_per_s
-        .map_or_else(String::new, |rate| {
-            format!(
-                ", at most {}/s per broker because other replicas have fallen behind",
-                bytes_text(rate)
-            )
-        });
-
+    let so_far = change
+        .progress
+        .map(|progress| how_far(progress, &reassigned))
+        .unwrap_or_default();
     let still_reassigning: Text = match &change.waits {
         None => "".into(),
         Some(ChangeWait::ObserveOnly) => {
@@ -260,56 +261,24 @@ fn progress(change: &ChangeSummary) -> Text {
         .unwrap_or_default();
     match &change.status {
         ChangeStatus::AwaitingApproval { doubt, .. } => awaited_approval(change, *doubt),
-        ChangeStatus::Running => {
-            let left = change
-                .seconds_left
-                .map(|seconds| duration_text(Duration::from_secs(seconds)));
-            let left = left
-                .map(|left| format!(", about {left} left"))
-                .unwrap_or_default();
-            match &change.waits {
-                None => text!("is running{reassigned}{left}{slower}"),
-                Some(ChangeWait::ObserveOnly) => {
-                    text!("waits, because Tanist only observes{reassigned}")
-                }
-                Some(ChangeWait::TanistPaused) => {
-                    text!(
-                        "waits until somebody runs `{}`{reassigned}",
-                        actions::resume()
-                    )
-                }
-                Some(ChangeWait::RecentFailure(brokers)) => text!(
-                    "takes its next step {} after the failure of {}{reassigned}",
-                    duration_text(WAIT_AFTER_FAILURE),
-                    join_and(brokers)
-                ),
-                Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
-                Some(ChangeWait::Reassignment) => {
-                    text!("waits until Kafka has moved the replicas of the topic")
-                }
-                Some(ChangeWait::Review) => {
-                    text!("waits until the language model has checked the house rules")
-                }
-                Some(ChangeWait::Held(why)) => {
-                    text!(
-                        "waits: {}{reassigned}",
-                        sentences::inaction(why, &TopicNames::default())
-                    )
-                }
-            }
-        }
+        ChangeStatus::Running => running(change, &reassigned),
         ChangeStatus::Paused { by, reason } => {
             text!(
-                "is paused by {} ({}){}{reassigned}",
+                "is paused by {} ({}){}{}",
                 escape(&by.0),
                 quoted(reason),
-                still_reassigning
+                still_reassigning,
+                if so_far.is_empty() {
+                    reassigned
+                } else {
+                    so_far
+                }
             )
         }
         ChangeStatus::Done => "is done".into(),
         ChangeStatus::Rejected { by, reason } => {
             text!(
-                "was rejected by {} ({}){}",
+                "was rejected by {} ({}){}{so_far}",
                 escape(&by.0),
                 quoted(reason),
                 still_reassigning
@@ -318,10 +287,98 @@ fn progress(change: &ChangeSummary) -> Text {
         ChangeStatus::Expired => {
             text!("has expired, because too few people approved it in time{newer}")
         }
-        ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. } => {
-            text!("has stopped: {}{newer}", why_stopped(&change.status))
+        status if status.is_fulfilled() => text!("was not needed: {}", why_stopped(status)),
+        status @ (ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }) => {
+            let so_far = so_far
+                .strip_prefix("; ")
+                .map(|so_far| format!(" ({so_far})"));
+            text!(
+                "has stopped{}: {}{newer}",
+                so_far.unwrap_or_default(),
+                why_stopped(status)
+            )
         }
     }
+}
+
+/// Says how a running change gets on, or what it waits for.
+fn running(change: &ChangeSummary, reassigned: &str) -> Text {
+    let slower = change
+        .throttle_bytes_per_s
+        .map_or_else(String::new, |rate| {
+            format!(
+                ", at only {}/s per broker because other replicas have fallen behind",
+                bytes_text(rate)
+            )
+        });
+
+    let left = change
+        .seconds_left
+        .map(|seconds| duration_text(Duration::from_secs(seconds)));
+    let left = left
+        .map(|left| format!(", about {left} left"))
+        .unwrap_or_default();
+    match &change.waits {
+        None => text!("is running{reassigned}{left}{slower}"),
+        Some(ChangeWait::ObserveOnly) => {
+            text!("waits, because Tanist only observes{reassigned}")
+        }
+        Some(ChangeWait::TanistPaused) => {
+            text!(
+                "waits until somebody runs `{}`{reassigned}",
+                actions::resume()
+            )
+        }
+        Some(ChangeWait::RecentFailure(brokers)) => text!(
+            "takes its next step {} after the failure of {}{reassigned}",
+            duration_text(WAIT_AFTER_FAILURE),
+            join_and(brokers)
+        ),
+        Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
+        Some(ChangeWait::Reassignment) => {
+            text!("waits until Kafka has moved the replicas of the topic")
+        }
+        Some(ChangeWait::Review) => {
+            text!("waits until the language model has checked the house rules")
+        }
+        Some(ChangeWait::Held(why)) => {
+            text!(
+                "waits: {}{reassigned}",
+                sentences::inaction(why, &TopicNames::default())
+            )
+        }
+    }
+}
+
+/// Says in clauses what Kafka has carried out of a change that is not done. `reassigned` is the
+/// clause about its reassignments, if it has any.
+fn how_far(progress: ChangeProgress, reassigned: &str) -> String {
+    let done = match progress.leaders_moved {
+        Some(0) if !reassigned.is_empty() => String::new(),
+        Some(leaders) => format!("; it has moved {}", count_text(leaders, "leader")),
+        None if !reassigned.is_empty() || progress.is_sending => String::new(),
+        None if progress.steps_done == 0 => "; Kafka has confirmed none of its steps".to_owned(),
+        None => format!(
+            "; Kafka has carried out {}",
+            count_text(progress.steps_done, "step")
+        ),
+    };
+    let sending = if progress.is_sending {
+        "; a step is under way, and can still take effect"
+    } else {
+        ""
+    };
+    format!("{reassigned}{done}{sending}")
+}
+
+/// Returns whether a demotion has stopped because its brokers keep getting leadership.
+pub(crate) fn is_moved_back(status: &ChangeStatus) -> bool {
+    matches!(
+        status,
+        ChangeStatus::OutOfDate {
+            why: ChangeRefusal::Unfinished(Remainder::Leaders { .. })
+        }
+    )
 }
 
 fn awaited_approval(change: &ChangeSummary, doubt: Option<HoldReason>) -> Text {
@@ -373,19 +430,19 @@ pub(crate) fn why_stopped(status: &ChangeStatus) -> Text {
 }
 
 fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
-    if let Some(new) = view.summary.replaced_by {
-        return vec![text!("The new plan: {}", actions::show_change(new))];
-    }
-
+    let summary = &view.summary;
     let end = || text!("End it: {}", actions::reject_change(id));
-    match &view.summary.status {
+    let mut commands = match &summary.status {
+        _ if let Some(new) = summary.replaced_by => {
+            vec![text!("The new plan: {}", actions::show_change(new))]
+        }
         ChangeStatus::AwaitingApproval { .. } => {
             vec![
                 text!("Start it: {}", actions::approve_change(id)),
                 text!("Reject it: {}", actions::reject_change(id)),
             ]
         }
-        ChangeStatus::Running if view.summary.blocking_followers().is_some() => vec![
+        ChangeStatus::Running if summary.blocking_followers().is_some() => vec![
             text!(
                 "It continues by itself when the cause is gone: {}",
                 actions::show_change(id)
@@ -393,41 +450,55 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
             text!("Move the leaders anyway: {}", actions::override_guard(id)),
             end(),
         ],
-        ChangeStatus::Running if view.plan.request.is_recovery() => {
-            vec![text!("Progress: {}", actions::show_change(id)), end()]
+        ChangeStatus::Running => {
+            let mut commands = vec![text!("Progress: {}", actions::show_change(id))];
+            if summary.is_reassigning() {
+                commands.push(text!(
+                    "Stop the reassignment for a while: {}",
+                    actions::pause_change(id)
+                ));
+            }
+            commands.push(end());
+            commands
         }
-        ChangeStatus::Running => vec![
-            text!("Progress: {}", actions::show_change(id)),
-            text!(
-                "Stop the reassignment for a while: {}",
-                actions::pause_change(id)
-            ),
-            end(),
-        ],
         ChangeStatus::Paused { .. } => {
             vec![text!("Continue: {}", actions::resume_change(id)), end()]
         }
         ChangeStatus::Failed { .. } => vec![text!("What happened: {}", actions::records_of(id))],
-        ChangeStatus::Done if view.plan.can_undo() => {
-            vec![text!(
-                "Undo it: {}",
-                actions::change(&ChangeRequest::Undo { change: id })
-            )]
-        }
-        ChangeStatus::Done if view.plan.request.is_recovery() => vec![text!(
-            "Before you replace brokers or disks, check that all partitions have a leader: {}",
-            actions::partitions(Some(PartitionProblem::Offline))
-        )],
+        ChangeStatus::Done => after_success(&view.plan.request),
         ChangeStatus::OutOfDate {
             why: ChangeRefusal::OtherReplicaElected { .. },
         } => after_other_replica(&view.plan.request),
-        ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } => {
-            vec![text!(
-                "Request it again: {}",
-                actions::change(&view.plan.request)
-            )]
+        status if status.is_fulfilled() => Vec::new(),
+        status @ (ChangeStatus::Expired | ChangeStatus::OutOfDate { .. }) => {
+            let next = if is_moved_back(status) {
+                MOVED_BACK
+            } else {
+                "Request it again"
+            };
+            vec![text!("{next}: {}", actions::change(&view.plan.request))]
         }
-        ChangeStatus::Done | ChangeStatus::Rejected { .. } => Vec::new(),
+        ChangeStatus::Rejected { .. } => Vec::new(),
+    };
+
+    if summary.status.is_final() && summary.has_had_effect() && view.plan.can_undo() {
+        let undo = actions::change(&ChangeRequest::Undo { change: id });
+        commands.push(text!("Undo it: {}", undo));
+    }
+    commands
+}
+
+fn after_success(request: &ChangeRequest) -> Vec<Text> {
+    match request {
+        ChangeRequest::Recover { .. } => vec![text!(
+            "Before you replace brokers or disks, check that all partitions have a leader: {}",
+            actions::partitions(Some(PartitionProblem::Offline))
+        )],
+        ChangeRequest::Drain { broker } => vec![text!(
+            "To remove {broker} for good, stop it, and then unregister it: {}",
+            actions::unregister(*broker)
+        )],
+        _ => Vec::new(),
     }
 }
 
@@ -507,6 +578,9 @@ pub fn change_record(record: &ChangeRecord) -> Text {
             }
         },
         ChangeRecord::Began { .. } => "the change begins".into(),
+        ChangeRecord::OtherLeaders { leaders } if leaders.is_empty() => {
+            "all partitions have the planned leaders".into()
+        }
         ChangeRecord::OtherLeaders { leaders } => {
             let led = leaders.iter().map(|(leader, partitions)| {
                 format!(

@@ -129,10 +129,7 @@ pub(super) fn explain_passed_over(
     };
 
     let names = TopicNames::from_metadata(&decision.snapshot.metadata);
-    let incident = record
-        .incident
-        .map(|incident_id| format!(" in {incident_id}"))
-        .unwrap_or_default();
+    let incident = part_of(record, decision);
     reply.add_cited(
         *index,
         text!(
@@ -148,6 +145,16 @@ pub(super) fn explain_passed_over(
             names.partitions(&choice.partitions),
             passed_over_text(choice, broker)
         ));
+    }
+}
+
+/// Returns the words that name the incident or the change of a decision, such as " in inc-4".
+fn part_of(record: &AuditRecord, decision: &Decision) -> String {
+    let origin = decision.plan.as_ref().map(|plan| &plan.origin);
+    match (origin, record.incident) {
+        (Some(Origin::Change { change, .. }), _) => format!(" in {change}"),
+        (_, Some(incident)) => format!(" in {incident}"),
+        (_, None) => String::new(),
     }
 }
 
@@ -229,11 +236,7 @@ fn explain_decision(
         .choice
         .chosen
         .map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
-    let incident = one
-        .record
-        .incident
-        .map(|incident_id| format!(" in {incident_id}"))
-        .unwrap_or_default();
+    let incident = part_of(one.record, one.decision);
 
     let outcome = outcome_of(one.index, one.record, one.decision, records);
     let chosen = "was chosen as";
@@ -335,6 +338,8 @@ fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
             "{chosen} is first in the replica order from before {of}, which Tanist restored for {}",
             escape(&by.0)
         )),
+        // The scorer has chosen this leader, as in a failover.
+        Origin::Change { .. } if !one.choice.candidates.is_empty() => None,
         Origin::Change { change, by, .. } => Some(format!(
             "{chosen} is first in the replica order of {change}, which {} requested",
             escape(by.name())

@@ -9,6 +9,14 @@ use tanist_model::change::plan::{
 use crate::render::formatting::{bytes_text, duration_text};
 
 pub(crate) fn costs(plan: &ChangePlan) -> Vec<String> {
+    let mut lines = data_costs(plan);
+    if plan.moves_leaders() {
+        lines.push("moving a leader can delete some of its newest acks=1 records".to_owned());
+    }
+    lines
+}
+
+fn data_costs(plan: &ChangePlan) -> Vec<String> {
     let adds_replicas = plan.steps.iter().any(|step| match step {
         ChangeStep::Reassign { partitions } => {
             partitions.iter().any(|change| change.adds_replicas())
@@ -37,8 +45,16 @@ pub(crate) fn reassignment_costs(preview: &ChangePreview) -> Vec<String> {
         ));
     }
 
-    if let Some(rate) = preview.throttle_bytes_per_s {
-        transfer.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
+    if let Some(catch_up) = preview.throttle_bytes_per_s {
+        let traffic = preview.traffic_bytes_per_s;
+        let rate = bytes_text(catch_up.saturating_add(traffic));
+        transfer.push_str(&format!(", at most {rate}/s per broker"));
+        if rate != bytes_text(catch_up) {
+            transfer.push_str(&format!(
+                ", of which {}/s are the partitions' traffic",
+                bytes_text(traffic)
+            ));
+        }
     }
 
     let mut lines = vec![transfer];

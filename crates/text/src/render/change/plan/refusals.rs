@@ -346,7 +346,7 @@ fn reason(refusal: &ChangeRefusal) -> Text {
         }
         ChangeRefusal::NotEnded { change } => {
             text!(
-                "{change} has not ended yet. End it first: {}",
+                "{change} has not ended yet. Wait for it, or end it: {}",
                 actions::reject_change(*change)
             )
         }
@@ -500,7 +500,7 @@ mod tests {
 
             Tanist has not drained b3, so it does not know which replicas to move back. To use the broker again: tanist change balance --replicas
             chg-31 cannot be undone: it has created or recovered partitions. Kafka can neither remove partitions nor restore lost records, and Tanist deletes no topics.
-            chg-31 has not ended yet. End it first: tanist reject chg-31 --reason TEXT
+            chg-31 has not ended yet. Wait for it, or end it: tanist reject chg-31 --reason TEXT
             There is nothing to undo, because somebody has changed this since: retention.ms of orders.
             b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Bring b2 back, or replace its replicas first.
             You can run: tanist change drain b2

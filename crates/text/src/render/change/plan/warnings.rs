@@ -89,8 +89,7 @@ pub(super) fn warning_text(warning: &ChangeWarning, names: &ClusterMetadata) -> 
                 .into()
         }
         ChangeWarning::KeepsLeading { partitions } => text!(
-            "The leadership of {} stays where it is: no other replica is in sync and may lead, \
-             or Kafka is moving them.",
+            "The leadership of {} stays where it is: no other replica is in sync and may lead.",
             named_partitions(partitions)
         ),
         ChangeWarning::NotRecovered(unrecovered) => Text::join(unrecovered_lines(unrecovered), " "),
