@@ -16,7 +16,7 @@ use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, intents, until};
 const RECORDS_PER_S: u32 = 2_000;
 
 /// 2.5 s of that traffic. The follower is still in sync by then.
-const LAG_RECORDS: usize = 5_000;
+pub(crate) const LAG_RECORDS: usize = 5_000;
 
 pub(crate) async fn b2_lags_so_b3_leads_everything(testbed: &AutoTestbed) {
     other_follower_leads(testbed, BrokerId(2)).await;

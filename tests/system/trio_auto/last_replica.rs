@@ -360,10 +360,8 @@ async fn printed_commands_abort_the_open_transaction(testbed: &AutoTestbed) {
     assert_eq!(offset, 5_001, "the abort must drop only the transaction");
 }
 
-/// Runs `kafka-transactions.sh` with the arguments from a plan, and fills in only the address.
-async fn run_transactions_tool(cluster: &Cluster, printed: &str) -> String {
-    let address = cluster.broker_address(B4, Listener::Clients).unwrap();
-    let arguments = printed.replace("KAFKA:9092", &address.to_string());
+/// Runs `kafka-transactions.sh` with the arguments from a plan, as they are printed.
+async fn run_transactions_tool(cluster: &Cluster, arguments: &str) -> String {
     let mut tool = cluster.tool("TransactionsCommand");
     tool.args(arguments.split_whitespace());
 

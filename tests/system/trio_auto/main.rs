@@ -27,6 +27,7 @@ mod late_requests;
 mod limits;
 mod log_dirs;
 mod lost_host;
+mod planned_moves;
 mod proxy;
 mod racks;
 mod releases;
@@ -147,6 +148,20 @@ const BUSY: Group = Group {
         busy::moves_and_a_crash_keep_the_limit_for_lost_records
     )],
     ..THREE_BROKERS
+};
+
+/// Four brokers, of which b3 should not lead.
+const STANDBY: Group = Group {
+    name: "standby",
+    cluster: || ClusterOptions {
+        brokers: 4,
+        ..ClusterOptions::default()
+    },
+    trio: |_| mode_auto().with_setting("score.promotion", r#"{ 3 = "prefer_not" }"#),
+    cases: &[
+        case!(planned_moves::standby_site_gets_no_leader),
+        case!(planned_moves::drain_avoids_the_lagging_follower),
+    ],
 };
 
 /// Six brokers in three racks.
@@ -466,6 +481,7 @@ fn main() -> ExitCode {
         THREE_BROKERS,
         PROXY,
         LAG,
+        STANDBY,
         SILENT,
         SHORT_TIMEOUTS,
         BUSY,
