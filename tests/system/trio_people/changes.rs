@@ -508,9 +508,13 @@ fn replicas_and_partitions_change_in_both_orders() {
         nodes
             .run_expecting(leader, &["approve", &replicas], 0)
             .await;
-        nodes
-            .run_expecting(leader, &["approve", &partitions], 0)
-            .await;
+        // The second change is held unless the first one has ended already.
+        let approved = nodes.run_command(leader, &["approve", &partitions]).await;
+        let is_held = approved
+            .stdout
+            .contains(&format!("until {replicas} has ended"));
+        let expected = if is_held { 4 } else { 0 };
+        assert_eq!(approved.exit_code, expected, "{approved:?}");
         await_shape(3, 6).await;
 
         let why = nodes
