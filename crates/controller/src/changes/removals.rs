@@ -1,7 +1,7 @@
 //! Makes the reassignments that remove replicas safe.
 //!
-//! Kafka ends a reassignment by itself. If that removes the leader's replica, it elects whoever is
-//! first in the list, however many records that follower lacks. So the leadership moves before, to
+//! Kafka ends a reassignment by itself. If that removes the leader's replica, it elects the
+//! first follower in the list, even one that lacks many records. So the leadership moves before, to
 //! a replica that the scorer chooses and under the guard's limit. If no replica that stays can take
 //! it, the new replicas are added first, and the old ones are removed after the election.
 //!
