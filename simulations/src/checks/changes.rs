@@ -146,8 +146,8 @@ impl Checks {
     }
 
     /// Checks the order of changes. Only a demotion may overtake a change that has begun. The
-    /// overtaken change must not elect the demoted broker afterwards, unless it removes the replica
-    /// of the only other leader.
+    /// overtaken change must not elect the demoted broker afterwards, unless it removes the
+    /// leader's replica, and no other replica that stays could lead.
     pub(super) fn check_passing(
         &self,
         scene: Scene<'_>,
@@ -175,15 +175,26 @@ impl Checks {
 
         let is_demotion =
             |change: &Change| matches!(change.plan.request, ChangeRequest::Demote { .. });
+        let snapshot = &decision.snapshot;
+        let could_lead = |id: &PartitionId, broker: &BrokerId| {
+            let partition = snapshot.metadata.partitions.get(id);
+            partition.is_some_and(|partition| partition.isr.contains(broker))
+                && !snapshot.constraints.demoted.contains(broker)
+                && snapshot.outage(*broker).is_none()
+                && scene.kafka.truth().is_operational(*broker)
+        };
         let has_no_other_leader = |moved: &&Move| {
-            let planned = change.plan.replica_changes();
-            planned
-                .filter(|planned| moved.partitions.contains(&planned.partition))
-                .any(|planned| moved.leader.is_some_and(|old| !planned.to.contains(&old)))
+            moved.partitions.iter().all(|id| {
+                let mut planned = change.plan.replica_changes();
+                planned.find(|own| own.partition == id).is_some_and(|own| {
+                    moved.leader.is_some_and(|old| !own.to.contains(&old))
+                        && !own.to.iter().any(|other| could_lead(&id, other))
+                })
+            })
         };
         let elections = plan.elections().filter(|moved| !has_no_other_leader(moved));
         let elected = elections.map(|moved| moved.new_leader).collect();
-        let demoted = &decision.snapshot.constraints.demoted & &elected;
+        let demoted = &snapshot.constraints.demoted & &elected;
         for (other_id, other) in state.changes.iter().filter(|(other, _)| **other != id) {
             let has_demoted = other.began.is_some() || other.status == ChangeStatus::Done;
             if *other_id > id && has_demoted && other.plan.request.demotes_any(&demoted) {
