@@ -8,6 +8,7 @@
 //! The benchmark measures the CPU time of its thread, so that a busy machine does not change the
 //! result.
 
+mod moves;
 #[path = "../shared/page.rs"]
 mod page;
 mod recovery;
@@ -262,7 +263,10 @@ fn cpu_time() -> anyhow::Result<Duration> {
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 
 fn main() -> anyhow::Result<()> {
-    // `cargo bench --bench decisions -- recover` writes only that table.
+    // `cargo bench --bench decisions -- recover` writes only that table, and so does `moves`.
+    if std::env::args().any(|argument| argument == "moves") {
+        return moves::write();
+    }
     if std::env::args().any(|argument| argument == "recover") {
         return recovery::write();
     }
@@ -273,5 +277,6 @@ fn main() -> anyhow::Result<()> {
         table::write()?;
     }
     what_if::write()?;
+    moves::write()?;
     recovery::write()
 }
