@@ -128,7 +128,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} Kafka topics still have a replication throttle"
-          description: "No reassignment runs, so the throttle only slows down replicas that must catch up. Remove it with kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --reassignment-json-file FILE --verify"
+          description: "No reassignment runs, so the throttle only slows down replicas that must catch up. For the command that removes it: tanist risks"
           runbook: docs/reference/alerts.md#kafka-alerts
       - alert: KafkaLeadersUneven
         expr: |
@@ -138,7 +138,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One Kafka broker leads {{ $value }} partitions, far more than the others"
-          description: "Run kafka-leader-election.sh --bootstrap-server KAFKA:9092 --election-type preferred --all-topic-partitions. If that does not help, the replica lists are uneven: tanist brokers"
+          description: "To spread the leaders evenly: tanist change balance"
           runbook: docs/reference/alerts.md#kafka-alerts
 
   - name: tanist

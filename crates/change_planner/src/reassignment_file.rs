@@ -43,9 +43,8 @@ pub enum ReassignmentFileError {
     #[error("this is not the JSON of kafka-reassign-partitions: {0}")]
     Json(#[from] serde_json::Error),
     #[error(
-        "this file lists topics, but no replicas: save the output of \
-         `kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --generate \
-         --topics-to-move-json-file FILE --broker-list BROKERS`"
+        "this file lists topics, but no replicas: it is the input for the option --generate of \
+         kafka-reassign-partitions, so save the output of that instead"
     )]
     OnlyTopics,
     #[error("version {0} of the file format is unknown: Tanist reads version 1")]

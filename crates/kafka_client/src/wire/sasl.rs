@@ -304,8 +304,7 @@ fn refused_authentication(
     let hint = match sasl.mechanism {
         SaslMechanism::Plain | SaslMechanism::OauthBearer => "",
         SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
-            " (`kafka-configs.sh --bootstrap-server KAFKA:9092 --describe --entity-type users` \
-             lists the users)"
+            " (Kafka keeps a separate password for each SCRAM mechanism)"
         }
     };
     let text = format!(
