@@ -601,6 +601,36 @@ fn reset_to_a_min_isr_that_stops_writes_is_refused() {
 }
 
 #[test]
+fn min_isr_of_the_cluster_is_checked_again_at_the_start() {
+    let cluster = |isr: &str| {
+        Cluster::parse(&format!(
+            "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr {isr} min 1\n\
+             setting min.insync.replicas 1\n"
+        ))
+    };
+    let request = ChangeRequest::BrokerSetting {
+        broker: None,
+        name: "min.insync.replicas".to_owned(),
+        value: Some("2".to_owned()),
+    };
+    let plan = cluster("1,2,3").plan(&request).unwrap();
+    let refusal = |isr| {
+        start_refusal(
+            &plan,
+            &cluster(isr).readings,
+            &[].into(),
+            &Policy::default(),
+        )
+    };
+
+    assert_eq!(refusal("1,2"), None);
+    assert!(matches!(
+        refusal("1"),
+        Some(ChangeRefusal::InvalidValue { .. })
+    ));
+}
+
+#[test]
 fn undone_setting_gets_its_own_old_value_or_the_default() {
     // The internal topic shows the defaults.
     let fixture = format!("{SMALL}p3 led b1 of 1 isr 1 internal\nsetting retention.ms 604800000\n");

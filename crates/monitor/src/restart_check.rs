@@ -466,6 +466,38 @@ mod tests {
         found.iter().map(name).collect()
     }
 
+    #[test]
+    fn rolling_restart_keeps_others_from_restarting_a_broker() {
+        use tanist_model::change::restart::{Restart, RestartStatus};
+
+        let monitor = monitor("p0 led b2 of 1,2,3 isr 1,2,3 min 2\n");
+        let ask = |phase, status| {
+            let mut restart = Restart {
+                status,
+                ..Restart::sample("b1 b2")
+            };
+            restart
+                .processes
+                .insert(KafkaProcess::Broker(BrokerId(1)), phase);
+            let status = StatusView {
+                restart: Some(restart),
+                ..StatusView::empty()
+            };
+            objections(&monitor, &status, Interruption::Forbidden)
+        };
+
+        for phase in [
+            RestartPhase::Waiting,
+            RestartPhase::Chosen,
+            RestartPhase::Restarted,
+        ] {
+            assert_eq!(ask(phase, RestartStatus::Running), ["RollingRestart"]);
+            assert_eq!(ask(phase, RestartStatus::Cancelled), [""; 0]);
+        }
+        let own_command = RestartPhase::CommandRuns { went_down: false };
+        assert_eq!(ask(own_command, RestartStatus::Running), [""; 0]);
+    }
+
     fn check(partitions: &str, expected: &[&str]) {
         let found = objections(
             &monitor(partitions),

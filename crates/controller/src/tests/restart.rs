@@ -114,6 +114,22 @@ fn second_call_is_refused_or_takes_over() {
 }
 
 #[test]
+fn check_from_before_a_newer_plan_runs_no_command() {
+    let mut world = auto();
+    world.send_restart(begin()).unwrap();
+    world.advance(RestartStep::Choose([B1].into()));
+    let seen = world.restart().last_record;
+    assert!(world.victim_leads());
+
+    world.live(Duration::from_secs(5));
+    assert!(!world.victim_leads());
+    let step = RestartStep::RunCommands([B1].into());
+
+    let late = world.send_restart(RestartCommand::Advance { seen, step });
+    assert_eq!(late, refused(RestartRefusal::OutOfDate));
+}
+
+#[test]
 fn command_that_restarts_nothing_stops_the_restart() {
     let mut world = command_runs(B1);
     world.advance(RestartStep::CommandSucceeded(B1));
