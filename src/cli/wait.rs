@@ -85,7 +85,7 @@ pub(super) async fn await_change(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let mut wait = Wait::begin(limit, CHANGE_INTERVAL, style.format).await;
-    let mut stopped_at = None;
+    let mut ended_at = None;
     let mut lost;
     loop {
         // The list lacks the plans, which can have megabytes.
@@ -101,13 +101,14 @@ pub(super) async fn await_change(
             // A node that is not the trio leader learns of a new change a moment later.
             None => format!("{id}: no answer yet\n"),
             Some(change) if let Some(new) = change.replaced_by => {
-                (id, stopped_at) = (new, None);
+                id = new;
+                ended_at = None;
                 continue;
             }
             Some(change) => {
                 lost = lost_goal(node, id, change).await?;
                 let may_settle = (lost.is_some() || may_be_replaced(&change.status))
-                    && wait.waited < *stopped_at.get_or_insert(wait.waited) + SETTLES_WITHIN;
+                    && wait.waited < *ended_at.get_or_insert(wait.waited) + SETTLES_WITHIN;
                 if change.status.is_final() && !may_settle {
                     break;
                 }

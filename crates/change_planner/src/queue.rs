@@ -65,9 +65,11 @@ pub fn plan_after(
         return planned;
     }
 
-    let same = queued.iter().find(|plan| plan.request == *request);
-    let awaited = same.or_else(|| queued.last().filter(|_| plan_for(readings) != planned));
-    let id = awaited.and_then(|awaited| past.iter().find(|(_, plan)| Arc::ptr_eq(plan, awaited)));
+    let holds_only_afterwards = || plan_for(readings) != planned;
+    let with_same_request = queued.iter().find(|plan| plan.request == *request);
+    let reaches_goal =
+        with_same_request.or_else(|| queued.last().filter(|_| holds_only_afterwards()));
+    let id = reaches_goal.and_then(|own| past.iter().find(|(_, plan)| Arc::ptr_eq(plan, own)));
     match id {
         Some((change, _)) => Err(ChangeRefusal::NotEnded { change: *change }),
         None => planned,

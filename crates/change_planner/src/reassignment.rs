@@ -167,6 +167,15 @@ impl Planner<'_> {
             let Some(partition) = self.cluster.metadata.partitions.get(&change.partition) else {
                 continue;
             };
+            let is_cordoned = |broker: &&BrokerId| {
+                let log_dirs = self.cluster.readings.log_dirs.get(broker);
+                log_dirs.is_some_and(|dirs| dirs.all_cordoned())
+            };
+            if change.removes_leader_of(partition)
+                && let Some(&cordoned) = partition.replicas.iter().find(is_cordoned)
+            {
+                return Err(ChangeRefusal::LeadersCannotMove { cordoned });
+            }
 
             let needed = self
                 .partition_min_isr(change)

@@ -23,12 +23,13 @@ pub fn seconds_left(change: &Change, readings: &Readings) -> Option<u64> {
                 .log_dirs
                 .get(&partition.leader?)?
                 .replica_bytes(id)?;
-            let own = readings.log_dirs.get(&broker);
-            let own = own.filter(|_| partition.replicas.contains(&broker));
-            let copied = own.and_then(|dirs| dirs.replica_bytes(id)).unwrap_or(0);
+            // A disk can still show a replica that an earlier change has removed.
+            let has_begun = partition.replicas.contains(&broker);
+            let target = readings.log_dirs.get(&broker).filter(|_| has_begun);
+            let copied = target.and_then(|dirs| dirs.replica_bytes(id)).unwrap_or(0);
             missing_bytes = missing_bytes.saturating_add(bytes.saturating_sub(copied));
 
-            if let Some(growth) = own.and_then(|dirs| dirs.measured_rate(id)) {
+            if let Some(growth) = target.and_then(|dirs| dirs.measured_rate(id)) {
                 let traffic = readings.traffic(id, partition).unwrap_or(0);
                 *gained_bytes_per_s.get_or_insert(0_i128) +=
                     i128::from(growth) - i128::from(traffic);

@@ -3,6 +3,7 @@
 
 mod demotions;
 pub(super) mod effects;
+mod elections;
 mod goal;
 pub(super) mod lost_replicas;
 mod next_part;

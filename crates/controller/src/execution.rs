@@ -10,7 +10,6 @@
 //! snapshot (invariant 9). The numbered invariants are in `ARCHITECTURE.md`, and the numbered
 //! decisions in `docs/internals/decisions`.
 
-mod isr_wait;
 mod lag_read;
 mod loss_count;
 pub(super) mod verification;
@@ -20,8 +19,8 @@ use std::time::Duration;
 
 use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
+use super::isr_wait::{await_isr, replaced_epochs};
 use super::state::returns_leadership;
-use isr_wait::IsrWait;
 use lag_read::LagRead;
 use loss_count::LossCount;
 use tanist_failover::guard::{LossBudget, recheck};
@@ -121,8 +120,6 @@ pub(super) struct PlanExecution {
     /// The read of log end offsets that precedes the next step. `None` if it has not begun, or if
     /// the step needs none.
     lag_read: Option<LagRead>,
-    /// The replicas for which the phase `AwaitingIsr` waits.
-    isr_wait: Option<IsrWait>,
     loss_budget: LossBudget,
     loss_count: LossCount,
     /// The brokers whose follower replication throttle was known to be below their traffic when the
@@ -150,8 +147,11 @@ enum ExecutionPhase {
     /// this time. The other steps wait until `failover/canary.rs` has judged whether followers
     /// fetch from the broker.
     AwaitingCanary(Timestamp),
-    /// The elections of a change are verified, and not all members of their ISRs have applied them.
-    AwaitingIsr,
+    /// The first election of a change is verified, and not all members of its ISR have applied it.
+    AwaitingIsr {
+        since: Timestamp,
+        due_at: Timestamp,
+    },
     /// The next step waits until Raft has committed the audit record that gives the plan a new time
     /// limit.
     AwaitingExtension,
@@ -211,7 +211,6 @@ impl PlanExecution {
             suspected_at,
             delays_a_failover: false,
             lag_read: None,
-            isr_wait: None,
             known_throttles: decision
                 .snapshot
                 .exhausted_throttles
@@ -246,7 +245,9 @@ impl PlanExecution {
                 self.count_loss(context, since, due_at)
             }
             ExecutionPhase::ReadingLag => self.continue_after_lag_read(context),
-            ExecutionPhase::AwaitingIsr => self.continue_after_isr(context),
+            ExecutionPhase::AwaitingIsr { since, due_at } => {
+                self.continue_after_isr(context, since, due_at)
+            }
             ExecutionPhase::AwaitingCanary(since) => self.continue_after_canary(context, since),
             // This plan has moved its busiest partitions, and the failover of another broker waits.
             // The busy partitions of that broker matter more than the idle ones that are left here.
@@ -690,16 +691,8 @@ impl PlanExecution {
         context: &mut StepContext<'_>,
         missing: &MissingEffects,
     ) -> Option<Body> {
-        let verified_before = self.steps_verified;
         self.mark_verified();
         self.retract_refused(missing);
-        if let Origin::Change { .. } = self.plan.origin {
-            let outcomes = self.step_outcomes.iter().skip(verified_before);
-            let sent = outcomes.filter_map(|outcome| {
-                Some((find_step(&self.plan, outcome.step)?, &outcome.status))
-            });
-            self.isr_wait = IsrWait::begin(context, sent);
-        }
 
         let status = self.recovering_broker(context);
         if status.and_then(BrokerStatus::unpassed_canary).is_some() {
@@ -721,34 +714,38 @@ impl PlanExecution {
             return None;
         }
 
-        self.continue_after_isr(context)
-    }
-
-    /// Continues a plan whose sent steps are verified, once the ISRs have applied them. If that takes
-    /// too long, the remaining steps are left to a later plan.
-    fn continue_after_isr(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
-        if let Some(mut wait) = self.isr_wait.take()
-            && !self.must_give_way()
-            && !wait.has_ended(context)
-        {
-            if context.now.at.since(wait.began_at) < LATE_METADATA_TIMEOUT {
-                self.isr_wait = Some(wait);
-                self.phase = ExecutionPhase::AwaitingIsr;
-                return None;
-            }
-            if self.next_step().is_some() {
-                return Some(self.give_way());
-            }
-        }
-
+        let now = context.now.at;
         if self.next_step().is_none() {
-            return self.count_loss(context, context.now.at, context.now.at);
+            return self.count_loss(context, now, now);
         }
 
         // Begin to count the records that the elections have deleted so far. The plan may have to
         // end early for a failover, and would then not reach the count after its last step.
         self.loss_count.ask(context.effects);
+        if let Origin::Change { .. } = self.plan.origin {
+            return self.continue_after_isr(context, now, now);
+        }
         Some(self.continue_or_finish())
+    }
+
+    /// Continues the plan of a change once the ISR has applied its first election. A plan must be
+    /// short, so if that takes long, it ends, and the change waits without a plan.
+    fn continue_after_isr(
+        &mut self,
+        context: &mut StepContext<'_>,
+        since: Timestamp,
+        mut due_at: Timestamp,
+    ) -> Option<Body> {
+        let replaced = replaced_epochs(&self.plan, &self.step_outcomes);
+        if await_isr(&replaced, &mut due_at, VERIFY_INTERVAL, context).is_empty() {
+            return Some(self.continue_or_finish());
+        }
+        if self.must_give_way() || context.now.at.since(since) >= REPLICATED_WITHIN {
+            return Some(self.give_way());
+        }
+
+        self.phase = ExecutionPhase::AwaitingIsr { since, due_at };
+        None
     }
 
     /// Asks the new partition leaders how many records the elections have deleted, and ends the

@@ -31,6 +31,7 @@ mod controller;
 pub mod event;
 mod execution;
 mod failover;
+mod isr_wait;
 mod leadership_transfer;
 mod node_records;
 mod observations;

@@ -20,6 +20,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use tanist_failover::timing::PERSISTENT_AFTER;
 use tanist_model::audit::change::Change;
 use tanist_model::audit::chunk::Assembler;
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
@@ -279,6 +280,16 @@ impl State {
             demoted: self.demotions.keys().copied().collect(),
             added_first: active
                 .flat_map(|change| change.added_first.iter())
+                .collect(),
+            have_elected: self
+                .changes
+                .iter()
+                .filter(|(_, change)| {
+                    change
+                        .elected_at
+                        .is_some_and(|at| now.since(at) < PERSISTENT_AFTER)
+                })
+                .map(|(id, _)| *id)
                 .collect(),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
             brokers: self.brokers.clone(),

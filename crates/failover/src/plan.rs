@@ -21,8 +21,8 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-pub use self::choose::kafka_accepts;
 use self::choose::{LeaderChoices, Target, choose_leaders, led_by, records_at_risk};
+pub use self::choose::{kafka_accepts, refused_replica};
 pub use self::isolate::plan_isolation;
 use self::remove::{Removal, Removals};
 use self::restore::restore;

@@ -127,6 +127,7 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
             | ChangeRefusal::HiddenPartitions(_)
             | ChangeRefusal::ReplicaDown { .. }
             | ChangeRefusal::BrokerDown { .. }
+            | ChangeRefusal::LeadersCannotMove { .. }
             | ChangeRefusal::TooFewBrokers { .. }
             | ChangeRefusal::FewerRacks { .. }
             | ChangeRefusal::DiskWouldFill { .. }

@@ -8,7 +8,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use super::effects::start_own_change;
-use super::next_part::{NextPart, elections_max};
+use super::next_part::{NextPart, elections_max, refused_order};
 use super::promotions::REPEAT_AFTER;
 use crate::context::cannot_act;
 use crate::failover::decision::DecisionContext;
@@ -94,19 +94,10 @@ pub(super) fn next_part(change: &Change, round: &DecisionContext<'_, '_>) -> Nex
     let readings = round.step.observations.tracker.readings();
     let throttled = readings.throttled_by_reassignments();
     let is_reassigned = |id: &PartitionId| snapshot.is_being_reassigned(id);
-    let refused_replica = |id: &PartitionId| {
-        let mut replicas = snapshot
-            .metadata
-            .partitions
-            .get(id)?
-            .replicas
-            .iter()
-            .copied();
-        replicas.find(|own| !kafka_accepts(&[*own], snapshot))
-    };
-
     let is_ready = |id: &PartitionId| {
-        !is_reassigned(id) && !throttled.contains(id) && refused_replica(id).is_none()
+        let partition = snapshot.metadata.partitions.get(id);
+        let can_be_reordered = partition.is_some_and(|own| kafka_accepts(&own.replicas, snapshot));
+        can_be_reordered && !is_reassigned(id) && !throttled.contains(id)
     };
     let chosen = open_moves(change, is_ready, elections_max(policy), round);
     if !chosen.moves.is_empty() {
@@ -120,9 +111,8 @@ pub(super) fn next_part(change: &Change, round: &DecisionContext<'_, '_>) -> Nex
     } else if waiting().any(|id| is_reassigned(&id)) {
         let ids = waiting().filter(is_reassigned).collect();
         NoPlan::NotReadyToRestore(RestoreObstacle::Reassigning, ids)
-    } else if let Some(broker) = waiting().find_map(|id| refused_replica(&id)) {
-        let ids = waiting().filter(|id| refused_replica(id) == Some(broker));
-        NoPlan::NotReadyToRestore(RestoreObstacle::ReplicaRefused(broker), ids.collect())
+    } else if let Some(why) = refused_order(&moves, snapshot) {
+        why
     } else {
         NoPlan::ElectionPostponed(Ineligible::FollowerThrottled, waiting().collect())
     };

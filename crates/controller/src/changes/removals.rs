@@ -3,14 +3,15 @@
 //! Kafka ends a reassignment by itself. If that removes the leader's replica, it elects the
 //! first follower in the list, even one that lacks many records. So the leadership moves before, to
 //! a replica that the scorer chooses and under the guard's limit. If no replica that stays can take
-//! it, the new replicas are added first, and the old ones are removed after the election.
+//! it, the new replicas are added first, and the old ones are removed after the election. Both
+//! need a list that names the old replicas, so they wait while one is on a cordoned broker.
 //!
 //! Kafka also does not ask how many replicas are left in sync. A reassignment that would leave too
 //! few waits, and is cancelled if it runs already.
 
 use std::collections::BTreeSet;
 
-use super::next_part::{NextPart, elections_max};
+use super::next_part::{NextPart, elections_max, refused_order};
 use super::stop::{cancel, leaves_too_few};
 use crate::failover::decision::DecisionContext;
 use tanist_failover::plan::{kafka_accepts, moves_before_removal};
@@ -33,6 +34,9 @@ pub(super) fn next_part(
     let (led, mut ready): (Vec<_>, Vec<_>) = batch
         .into_iter()
         .partition(|change| needs_other_leader(change, snapshot));
+    let (led, refused): (Vec<_>, Vec<_>) = led
+        .into_iter()
+        .partition(|change| kafka_accepts(&change.from, snapshot));
     let mut chosen = moves_before_removal(&led, snapshot, &round.step.options.policy);
 
     let mut without_successor = Vec::new();
@@ -65,6 +69,8 @@ pub(super) fn next_part(
     } else if !too_few.is_empty() {
         let ids = too_few.iter().map(|change| change.partition).collect();
         NextPart::Held(Inaction::Held(vec![Objection::MinIsr(ids)]))
+    } else if let Some(why) = refused_order(&refused, snapshot) {
+        NextPart::Held(Inaction::NoPlan(why))
     } else {
         let ids = without_successor.into_iter().collect();
         NextPart::Held(Inaction::NoPlan(NoPlan::NoEligibleReplica(ids)))
@@ -86,17 +92,9 @@ pub(super) fn cancel_unsafe(change: &Change, round: &DecisionContext<'_, '_>) ->
     cancel(change, is_unsafe, round)
 }
 
-/// Returns whether a reassignment removes the leader's replica, and the leadership can move before.
-/// It cannot if a replica is on a cordoned or unregistered broker, because Kafka then accepts no new
-/// order.
 fn needs_other_leader(change: &ReplicaChange, snapshot: &Snapshot) -> bool {
-    let Some(partition) = snapshot.metadata.partitions.get(&change.partition) else {
-        return false;
-    };
-
-    let leader = partition.leader;
-    leader.is_some_and(|leader| !change.to.contains(&leader))
-        && kafka_accepts(&partition.replicas, snapshot)
+    let partition = snapshot.metadata.partitions.get(&change.partition);
+    partition.is_some_and(|partition| change.removes_leader_of(partition))
 }
 
 /// Returns the move to a replica that stays, and that the scorer leaves out only because it is

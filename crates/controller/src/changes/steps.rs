@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
+use super::elections::{after_isr, without_lagging_leaders};
 use super::goal::{final_status, other_leaders, shows_last_step};
 use super::next_part::NextPart;
 use super::promotions::{newly_demoted, promotion_stop};
@@ -42,7 +43,6 @@ use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
 use tanist_model::failover::plan::{LeaderChoice, Origin, Plan};
-use tanist_model::failover::replication::ElectionObstacle;
 use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
@@ -320,6 +320,7 @@ fn continue_change(
     };
 
     let next = without_lagging_leaders(next_part(change, round, stop), id, change, round);
+    let next = after_isr(next, id, change, round);
     // A throttle below the traffic keeps new replicas from catching up, and holds elections back.
     if matches!(next, NextPart::Reassigning | NextPart::Elect(..))
         && change.needs_cleanup
@@ -358,37 +359,6 @@ fn continue_change(
     }
 
     NextRequest::Waits
-}
-
-/// Leaves out of `next` the elections after a reassignment that must wait for a lagging broker.
-fn without_lagging_leaders(
-    next: NextPart,
-    id: ChangeId,
-    change: &Change,
-    round: &mut DecisionContext<'_, '_>,
-) -> NextPart {
-    let is_overridden = change
-        .accepted_obstacles
-        .contains(&ElectionObstacle::MissingRecords);
-    if is_overridden || change.plan.replica_changes().next().is_none() {
-        return next;
-    }
-
-    let lags = &mut round.memories.entry(id.0).or_default().recent_lags;
-    lags.update(round.snapshot);
-    match next {
-        NextPart::Send(stage, ChangeStep::MoveLeaders { partitions }) => {
-            match lags.ready(partitions, round.snapshot) {
-                Ok(partitions) => NextPart::Send(stage, ChangeStep::MoveLeaders { partitions }),
-                Err(lagging) => {
-                    NextPart::Held(Inaction::Held(vec![Objection::WouldStallOrTruncate(
-                        lagging,
-                    )]))
-                }
-            }
-        }
-        next => next,
-    }
 }
 
 /// Records the result of a change that has no step left, once it is known.

@@ -45,7 +45,7 @@ impl LagRead {
         let mut elections = Vec::new();
         let mut rivals = Vec::new();
         let mut sample: BTreeMap<BrokerId, BTreeSet<PartitionId>> = BTreeMap::new();
-        for election in step.elections(metadata) {
+        for election in step.elections() {
             let id = election.partition;
             if let Some(leader) = election.present_leader(metadata)
                 && let Some(partition) = metadata.partitions.get(&id)

@@ -49,7 +49,7 @@ impl LossCount {
         readings: &Readings,
     ) {
         let mut is_silent = BTreeMap::new();
-        for election in step.elections(&snapshot.metadata) {
+        for election in step.elections() {
             let id = election.partition;
             let Some(partition) = snapshot.metadata.partitions.get(&id) else {
                 continue;

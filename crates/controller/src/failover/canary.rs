@@ -122,8 +122,8 @@ fn judge_canary(
         .and_then(|own| own.still_for(&id));
     let is_idle = !canary.needs_fetch && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
     if !is_idle && now.since(since) < CANARY_TIMEOUT {
-        if now >= memory.canary_probe_due_at {
-            memory.canary_probe_due_at = now.plus(VERIFY_INTERVAL);
+        if now >= memory.probe_due_at {
+            memory.probe_due_at = now.plus(VERIFY_INTERVAL);
             let probe = ProbeRequest::Offsets {
                 excluded: failing.iter().copied().collect(),
                 partitions: [id].into(),

@@ -64,9 +64,9 @@ pub(crate) struct IncidentMemory {
     pub(super) would_act_at: Option<(Timestamp, bool)>,
     /// Since when this trio leader has seen the broker lead its canary partition.
     pub(super) canary_watched_since: Option<Timestamp>,
-    /// When the trio leader next reads the log end offsets of the canary partition. The reads are
-    /// spaced out, because each response can cause a decision round.
-    pub(super) canary_probe_due_at: Timestamp,
+    /// When the trio leader next reads the log end offsets that a canary or a change waits for. The
+    /// reads are spaced out, because each response can cause a decision round.
+    pub(crate) probe_due_at: Timestamp,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the
     /// incident is closed.
     pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,

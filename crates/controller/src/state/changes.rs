@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::isr_wait::replaced_epochs;
 use tanist_change_planner::{drains, traffic_of_rates};
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::AuditRecord;
@@ -396,7 +397,7 @@ impl State {
             .deleted_records
             .saturating_add(outcome.deleted_records());
         change.excess_records = change.excess_records.saturating_add(outcome.excess_records);
-        note_elections(change, plan, outcome);
+        note_elections(change, at, plan, outcome);
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
                 // A failed adjustment of the throttle is no reason to end the change. The trio
@@ -587,18 +588,13 @@ fn inherit(change: &mut Change, old: &Change) {
 
 /// Counts the confirmed elections of a plan, and notes the leader epochs that they have replaced.
 /// The change can go on only once the metadata shows newer epochs.
-fn note_elections(change: &mut Change, plan: &Plan, outcome: &Outcome) {
-    for moved in outcome.applied_moves(plan) {
-        if moved.leader == Some(moved.new_leader) {
-            continue;
-        }
-
-        let partitions = moved.partitions.iter();
-        let elected: PartitionSet = partitions.filter(|id| !outcome.has_refused(*id)).collect();
-        change.leaders_moved = change.leaders_moved.saturating_add(count(elected.len()));
-        if !change.has_ended() {
-            change.replaced_epochs.push((moved.leader_epoch, elected));
-        }
+fn note_elections(change: &mut Change, at: LogTime, plan: &Plan, outcome: &Outcome) {
+    let replaced = replaced_epochs(plan, &outcome.steps);
+    let elected = replaced.iter().map(|(_, partitions)| partitions.len());
+    change.leaders_moved = change.leaders_moved.saturating_add(count(elected.sum()));
+    if !replaced.is_empty() && !change.has_ended() {
+        change.replaced_epochs = replaced;
+        change.elected_at = Some(at);
     }
 }
 

@@ -59,10 +59,7 @@ fn throttled_followers(
     });
 
     let mut brokers = BTreeSet::new();
-    for election in steps
-        .iter()
-        .flat_map(|step| step.elections(&snapshot.metadata))
-    {
+    for election in steps.iter().flat_map(Step::elections) {
         let id = election.partition;
         if election
             .old_leader
@@ -142,7 +139,7 @@ fn blocking_followers(
     let elections = steps
         .iter()
         .filter(|step| !matches!(step.action, Action::RemoveFromIsr { .. }))
-        .flat_map(|step| step.elections(&context.snapshot.metadata));
+        .flat_map(Step::elections);
     for election in elections {
         let id = election.partition;
         let Some(partition) = context.snapshot.metadata.partitions.get(&id) else {

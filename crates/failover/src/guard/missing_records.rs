@@ -40,11 +40,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::GuardContext;
 use crate::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::missing_records::{EXCESS_RECORDS_MAX, MissingRecords};
 use tanist_model::failover::observation::ClientTraffic;
-use tanist_model::failover::plan::{Action, Candidate, LeaderChoice, Origin, Plan, Step};
+use tanist_model::failover::plan::{Candidate, LeaderChoice, Origin, Plan, Step};
 use tanist_model::failover::replication::{BlockingFollowers, ElectionObstacle};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
@@ -188,7 +187,7 @@ impl PlanLoss {
             ..Self::default()
         };
 
-        for election in steps.iter().flat_map(|step| step.elections(metadata)) {
+        for election in steps.iter().flat_map(Step::elections) {
             let Some(leader) = election.present_leader(metadata) else {
                 continue;
             };
@@ -274,32 +273,7 @@ impl PlanLoss {
             loss.known.add(missing.records, missing, follower);
         }
 
-        loss.add_reassignments(steps, plan, context);
         loss
-    }
-
-    /// Counts the reassignments that remove a leader's replica. Tanist sends them only if it cannot
-    /// move the leadership first, because a replica is on a cordoned or unregistered broker.
-    ///
-    /// Kafka itself then elects a new leader once the added replicas are in sync. Tanist cannot
-    /// choose that moment. So it counts the next leader's present lag, and does not begin the
-    /// reassignment if that lag is too large.
-    fn add_reassignments(&mut self, steps: &[Step], plan: &Plan, context: &GuardContext<'_>) {
-        let snapshot = context.snapshot;
-        for change in steps.iter().flat_map(additions) {
-            if let Some(leader) = snapshot
-                .metadata
-                .partitions
-                .get(&change.partition)
-                .and_then(|known| known.leader)
-                && !change.to.contains(&leader)
-                && let Some(&follower) = change.to.first()
-                && let Some(missing) = snapshot.missing_records.get(&change.partition, follower)
-                && old_leader(leader, plan, context) == OldLeader::Works
-            {
-                self.known.add(missing.lag_records, missing, follower);
-            }
-        }
     }
 
     /// Adds an earlier step of the same plan, which leaves less of the limit for these elections.
@@ -469,15 +443,6 @@ fn excess_of_earlier_plans(plan: &Plan, context: &GuardContext<'_>) -> u64 {
         Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } => None,
     };
     excess.unwrap_or(0)
-}
-
-/// Returns the step's reassignments that add a replica to a partition.
-fn additions(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
-    let partitions = match &step.action {
-        Action::Change(ChangeStep::Reassign { partitions }) => partitions.as_slice(),
-        _ => &[],
-    };
-    partitions.iter().filter(|change| change.adds_replicas())
 }
 
 /// Objects to a failover if a broker has been unreachable for less than 10 s, does not lag in the

@@ -150,7 +150,12 @@ fn check_size(
     let limits = &context.policy.limits;
     let limit = if matches!(plan.origin, Origin::Finding { .. }) {
         limits.partitions_per_request
-    } else if index == 0 {
+    } else if index == 0
+        && context
+            .snapshot
+            .constraints
+            .begins_with_one_partition(&plan.origin)
+    {
         1
     } else {
         limits.partitions_per_batch

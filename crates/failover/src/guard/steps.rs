@@ -263,14 +263,9 @@ fn check_reassignments(
             objections.insert(Objection::ClusterStateChanged);
         }
 
-        // Kafka would elect whoever is first, at a moment that Tanist cannot choose, and without
-        // the limit for deleted records. So the leadership must have moved before, unless Kafka
-        // accepts no new order of these replicas.
-        let leader = partition.leader;
-        let can_be_reordered = partition.replicas.iter().all(|broker| {
-            context.is_registered(*broker) && !context.snapshot.cordoned.contains(broker)
-        });
-        if can_be_reordered && leader.is_some_and(|leader| !change.to.contains(&leader)) {
+        // The leadership must have moved before. Otherwise Kafka would elect the first follower, at
+        // a moment that Tanist cannot choose, and without the limit for deleted records.
+        if change.removes_leader_of(partition) {
             objections.insert(Objection::ClusterStateChanged);
         }
 

@@ -501,14 +501,18 @@ pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
     }
 }
 
-/// Returns `true` if Kafka accepts a list of these replicas. It refuses unregistered brokers and
-/// brokers whose log directories are all cordoned, even if only the order changes.
+/// Returns `true` if Kafka accepts a list of these replicas.
 pub fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
-    replicas.iter().all(|broker| {
+    refused_replica(replicas, snapshot).is_none()
+}
+
+/// Returns a broker for which Kafka refuses a list of these replicas, even if only the order changes:
+/// it is unregistered, or all its log directories are cordoned.
+pub fn refused_replica(replicas: &[BrokerId], snapshot: &Snapshot) -> Option<BrokerId> {
+    replicas.iter().copied().find(|broker| {
         let known = snapshot.metadata.brokers.get(broker);
-        let registered =
-            known.is_some_and(|registration| registration.state != BrokerState::Unregistered);
-        registered && !snapshot.cordoned.contains(broker)
+        known.is_none_or(|registration| registration.state == BrokerState::Unregistered)
+            || snapshot.cordoned.contains(broker)
     })
 }
 

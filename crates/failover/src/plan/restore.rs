@@ -7,7 +7,7 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::choose::{kafka_accepts, kind_of_topic, records_at_risk};
+use super::choose::{kind_of_topic, records_at_risk, refused_replica};
 use super::steps::{PartitionMove, StepBuilder};
 use crate::policy::Policy;
 use crate::votes::{self, healthy_for};
@@ -60,16 +60,18 @@ pub(super) fn restore(
         )
     });
 
-    let Some((first, rest)) = changes.split_first() else {
+    if changes.is_empty() {
         return Err(match waiting.pop_first() {
             Some((obstacle, ids)) => NoPlan::NotReadyToRestore(obstacle, ids.into_iter().collect()),
             None => NoPlan::NothingToRestore,
         });
-    };
+    }
 
+    let begins_with_one = snapshot.constraints.begins_with_one_partition(&origin);
+    let (first, rest) = changes.split_at(if begins_with_one { 1 } else { changes.len() });
     let preconditions = preconditions(&origin);
     let mut steps = StepBuilder::new(policy.limits.partitions_per_batch);
-    steps.push_elections(StepCondition::Immediately, [first], &preconditions);
+    steps.push_elections(StepCondition::Immediately, first, &preconditions);
     steps.push_elections(StepCondition::AfterPreviousStep, rest, &preconditions);
 
     let lacking = changes
@@ -266,10 +268,11 @@ fn partition_obstacle(
         return Some(RestoreObstacle::NotInSync(leader));
     }
 
-    let mut replicas = partition.replicas.iter().copied();
     if let Origin::Failback { broker, .. } = origin {
-        let out_of_sync: BTreeSet<BrokerId> = replicas
-            .clone()
+        let out_of_sync: BTreeSet<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
             .filter(|replica| !partition.isr.contains(replica))
             .collect();
         if out_of_sync.contains(broker) {
@@ -283,9 +286,7 @@ fn partition_obstacle(
     if partition.reassigning || snapshot.reassigning.contains(id) {
         return Some(RestoreObstacle::Reassigning);
     }
-    replicas
-        .find(|replica| !kafka_accepts(&[*replica], snapshot))
-        .map(RestoreObstacle::ReplicaRefused)
+    refused_replica(&partition.replicas, snapshot).map(RestoreObstacle::ReplicaRefused)
 }
 
 /// Returns why the original leader is not healthy enough to lead again. A person's undo waits only

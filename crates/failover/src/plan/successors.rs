@@ -129,9 +129,7 @@ pub fn moves_before_removal(
     for change in sorted {
         let id = &change.partition;
         if let Some(partition) = snapshot.metadata.partitions.get(id)
-            && partition
-                .leader
-                .is_some_and(|leader| !change.to.contains(&leader))
+            && change.removes_leader_of(partition)
         {
             let mut staying = partition.replicas.clone();
             staying.retain(|own| change.to.contains(own) && !demoted.contains(own));

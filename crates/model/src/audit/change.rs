@@ -72,11 +72,14 @@ pub struct Change {
     /// ones, because no replica that stays could take over from the leader.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
     pub added_first: PartitionSet,
-    /// The partitions that this change has given another leader, grouped by their leader epoch
+    /// The partitions that this change has given another leader last, grouped by their leader epoch
     /// before that election. Metadata that still shows such an epoch is too old to judge the
     /// change. Empty once the change has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced_epochs: Vec<(LeaderEpoch, PartitionSet)>,
+    /// When the plan with its last elections has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub elected_at: Option<LogTime>,
     /// The partitions that had another leader than planned after the change's last step, by that
     /// leader.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -298,6 +301,7 @@ impl Change {
             moved_away_twice: PartitionSet::default(),
             added_first: PartitionSet::default(),
             replaced_epochs: Vec::new(),
+            elected_at: None,
             other_leaders: BTreeMap::new(),
             needs_cleanup: false,
             rates_left_on: BTreeSet::new(),

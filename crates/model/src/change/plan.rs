@@ -13,7 +13,7 @@ use crate::basics::ids::{BrokerId, PartitionId, TopicId};
 use crate::basics::input::TopicName;
 use crate::basics::risk::Risk;
 use crate::change::recovery::{PartitionRecovery, Unrecovered};
-use crate::kafka::metadata::{NamedPartitions, PartitionSet, has_same_brokers};
+use crate::kafka::metadata::{NamedPartitions, Partition, PartitionSet, has_same_brokers};
 use crate::settings::people::PersonSetting;
 
 /// What a change does, step by step, and what it costs.
@@ -259,6 +259,13 @@ impl ReplicaChange {
     /// Returns the old replicas, followed by the new ones.
     pub fn halfway(&self) -> Vec<BrokerId> {
         self.from.iter().copied().chain(self.added()).collect()
+    }
+
+    /// Returns whether the change removes the replica that leads the partition now.
+    pub fn removes_leader_of(&self, partition: &Partition) -> bool {
+        partition
+            .leader
+            .is_some_and(|leader| !self.to.contains(&leader))
     }
 
     /// Returns whether these are the old and the new replicas together, in any order.

@@ -236,6 +236,11 @@ pub enum ChangeRefusal {
     BrokerDown {
         broker: BrokerId,
     },
+    /// The change would remove the replicas of leaders. They cannot move before, because Kafka accepts
+    /// no new order of replicas that names this cordoned broker.
+    LeadersCannotMove {
+        cordoned: BrokerId,
+    },
     /// The plans of the changes that wait or run concern too many partitions already.
     TooManyOpenChanges,
     /// Assistants have suggested many changes within an hour.

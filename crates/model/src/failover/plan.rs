@@ -205,7 +205,7 @@ pub struct Election<'a> {
 
 impl Step {
     /// Returns the elections that the step causes at once.
-    pub fn elections(&self, metadata: &ClusterMetadata) -> Vec<Election<'_>> {
+    pub fn elections(&self) -> Vec<Election<'_>> {
         let mut elections = Vec::new();
         for moved in self.action.moves() {
             if moved.leader != Some(moved.new_leader) {
@@ -215,26 +215,6 @@ impl Step {
                     new_leader: moved.new_leader,
                     new_replicas: &moved.new_replicas,
                 }));
-            }
-        }
-
-        // A reassignment also causes an election at once if it removes the leader's replica and
-        // adds no replica that would first have to catch up.
-        if let Action::Change(ChangeStep::Reassign { partitions }) = &self.action {
-            for change in partitions.iter().filter(|change| !change.adds_replicas()) {
-                if let Some(known) = metadata.partitions.get(&change.partition)
-                    && known
-                        .leader
-                        .is_some_and(|leader| !change.to.contains(&leader))
-                    && let Some(&new_leader) = change.to.iter().find(|id| known.isr.contains(id))
-                {
-                    elections.push(Election {
-                        partition: change.partition,
-                        old_leader: known.leader,
-                        new_leader,
-                        new_replicas: &change.to,
-                    });
-                }
             }
         }
         elections

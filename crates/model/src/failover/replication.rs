@@ -39,7 +39,8 @@ pub enum ElectionObstacle {
     /// end offset, so it does not know how many records an election would delete.
     UnreadLeader,
     /// It leads the partition now, and is not known to have the newest metadata. Until it learns of
-    /// an election, it acknowledges `acks=1` records that it then deletes.
+    /// an election, it acknowledges `acks=1` records that it then deletes. A change also waits for
+    /// this reason while a member of an ISR has not applied its last elections.
     LeaderLacksMetadata,
 }
 

@@ -14,9 +14,11 @@ use super::broker_status::{BrokerOutage, BrokerStatus, EARLIER_OUTAGES_KEPT_FOR,
 use super::fast_failover::KafkaRelease;
 use super::missing_records::MissingRecords;
 use super::observation::{LogEndOffset, ProbeError, ProbeKind, ReadScope, Report};
-use super::plan::Purpose;
+use super::plan::{Origin, Purpose};
 use super::replication::{ElectionObstacle, ExhaustedThrottle, StuckRemedy};
-use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
+use crate::basics::ids::{
+    BrokerId, ChangeId, ControllerId, IncidentId, NodeId, PartitionId, TopicId,
+};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
 use crate::kafka::metadata::{ClusterMetadata, Partition, PartitionSet};
@@ -266,6 +268,9 @@ pub struct ActiveConstraints {
     /// The partitions to which a running change has added replicas before it removes the old ones.
     #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
     pub added_first: PartitionSet,
+    /// The changes that have moved a leader a moment ago.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub have_elected: BTreeSet<ChangeId>,
     /// The incident whose plan is running. Only one disruptive plan runs at a time.
     pub in_flight: Option<IncidentId>,
     /// What Tanist remembers about brokers that have failed.
@@ -273,6 +278,14 @@ pub struct ActiveConstraints {
     /// `None` if the trio leader has no `isolate.command`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLimits>,
+}
+
+impl ActiveConstraints {
+    /// Returns whether a failback, an undo or a change must move one partition alone before the
+    /// others. A change need not if the brokers have just applied its last elections.
+    pub fn begins_with_one_partition(&self, origin: &Origin) -> bool {
+        !matches!(origin, Origin::Change { change, .. } if self.have_elected.contains(change))
+    }
 }
 
 /// When Tanist may isolate a broker without asking a person.

@@ -356,7 +356,7 @@ fn restore_obstacle(obstacle: &RestoreObstacle, partitions: &str) -> String {
         RestoreObstacle::Reassigning => format!("a reassignment of {partitions} is in progress"),
         RestoreObstacle::ReplicaRefused(broker) => format!(
             "Kafka accepts no new order for {partitions}, because {broker} is cordoned or not \
-             registered"
+             registered: remove its setting cordoned.log.dirs, or drain it if it is gone"
         ),
         RestoreObstacle::Suspected(broker) => {
             format!(

@@ -369,6 +369,11 @@ fn reason(refusal: &ChangeRefusal) -> Text {
         ChangeRefusal::BrokerDown { broker } => {
             text!("{broker} has been down for too long to get replicas. Request the change again.")
         }
+        ChangeRefusal::LeadersCannotMove { cordoned } => text!(
+            "Kafka moves no leader on request while a replica is on the cordoned {cordoned}. It \
+             would choose the new leaders itself, and could delete acks=1 records. Remove the \
+             setting cordoned.log.dirs of {cordoned} until the change is done."
+        ),
         ChangeRefusal::TooManyOpenChanges => text!(
             "Too many changes are open. End some: {}",
             actions::list_changes()
