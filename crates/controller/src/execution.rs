@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
-use super::isr_wait::{await_isr, replaced_epochs};
-use super::state::returns_leadership;
+use super::isr_wait::await_isr;
+use super::state::{replaced_epochs, returns_leadership};
 use lag_read::LagRead;
 use loss_count::LossCount;
 use tanist_failover::guard::{LossBudget, recheck};

@@ -13,34 +13,7 @@ use crate::event::Effect;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{ProbeKind, ProbeRequest};
-use tanist_model::failover::outcome::{StepOutcome, StepStatus};
-use tanist_model::failover::plan::Plan;
 use tanist_model::kafka::metadata::PartitionSet;
-
-/// Returns the partitions that these steps of a plan have given another leader, grouped by their
-/// leader epoch before that election.
-pub(crate) fn replaced_epochs(
-    plan: &Plan,
-    results: &[StepOutcome],
-) -> Vec<(LeaderEpoch, PartitionSet)> {
-    let mut replaced = Vec::new();
-    for result in results {
-        let StepStatus::Done { applied, .. } = &result.status else {
-            continue;
-        };
-
-        let step = plan.steps.iter().filter(|step| step.number == result.step);
-        let moves = step.flat_map(|step| step.action.moves());
-        for moved in moves.filter(|moved| moved.leader != Some(moved.new_leader)) {
-            let partitions = moved.partitions.iter();
-            let elected: PartitionSet = partitions.filter(|id| applied.contains(id)).collect();
-            if !elected.is_empty() {
-                replaced.push((moved.leader_epoch, elected));
-            }
-        }
-    }
-    replaced
-}
 
 /// Returns the brokers that have not applied these elections, and reads their offsets again if
 /// `read_due_at` has come. Kafka removes such a broker from the ISR after a while, so a replica

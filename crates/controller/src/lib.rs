@@ -12,6 +12,7 @@
 //! | `changes` | changes of topics, replicas and leaders: next steps, effects, lost replicas |
 //! | `failover` | from a finding to a verdict, reviews by the language model, failback |
 //! | `execution`, `leadership_transfer` | the running plan and its verification; the change of the trio leader |
+//! | `isr_wait` | whether the brokers have applied the elections of a change |
 //! | `write_outages` | the account of each time in which partitions took no writes |
 //! | `records` | writes audit records in batches |
 //! | `context` | what every phase can use |

@@ -57,6 +57,7 @@ use tanist_model::settings::mode::Mode;
 use super::event::CommittedRecord;
 use brokers::ImpossibleTransition;
 pub(super) use brokers::{is_attempt, returns_leadership};
+pub(crate) use changes::replaced_epochs;
 pub use incidents::{FailbackLoss, Incident, Symptoms};
 pub use parts::{
     Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, UnappliedEntry, WithdrawnPlan,

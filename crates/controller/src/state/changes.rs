@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::isr_wait::replaced_epochs;
 use tanist_change_planner::{drains, traffic_of_rates};
 use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::AuditRecord;
 use tanist_model::basics::exact::count;
+use tanist_model::basics::ids::LeaderEpoch;
 use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, IncidentId, PartitionId, Person};
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::outcome::StepOutcome;
 use tanist_model::failover::outcome::{NotSentReason, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{Action, Plan};
 use tanist_model::kafka::metadata::{ClusterMetadata, PartitionSet, has_same_brokers};
@@ -596,6 +597,31 @@ fn note_elections(change: &mut Change, at: LogTime, plan: &Plan, outcome: &Outco
         change.replaced_epochs = replaced;
         change.elected_at = Some(at);
     }
+}
+
+/// Returns the partitions that these steps of a plan have given another leader, grouped by their
+/// leader epoch before that election.
+pub(crate) fn replaced_epochs(
+    plan: &Plan,
+    results: &[StepOutcome],
+) -> Vec<(LeaderEpoch, PartitionSet)> {
+    let mut replaced = Vec::new();
+    for result in results {
+        let StepStatus::Done { applied, .. } = &result.status else {
+            continue;
+        };
+
+        let step = plan.steps.iter().filter(|step| step.number == result.step);
+        let moves = step.flat_map(|step| step.action.moves());
+        for moved in moves.filter(|moved| moved.leader != Some(moved.new_leader)) {
+            let partitions = moved.partitions.iter();
+            let elected: PartitionSet = partitions.filter(|id| applied.contains(id)).collect();
+            if !elected.is_empty() {
+                replaced.push((moved.leader_epoch, elected));
+            }
+        }
+    }
+    replaced
 }
 
 /// Notes the partitions to which a plan has only added replicas, although the change's step with

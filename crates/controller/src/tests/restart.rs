@@ -117,10 +117,16 @@ fn second_call_is_refused_or_takes_over() {
 fn check_from_before_a_newer_plan_runs_no_command() {
     let mut world = auto();
     world.send_restart(begin()).unwrap();
-    world.advance(RestartStep::Choose([B1].into()));
+    let choose = RestartCommand::Advance {
+        seen: world.restart().last_record,
+        step: RestartStep::Choose([B1].into()),
+    };
+    world.request_body(50, RequestBody::Restart(choose));
+    world.commit_once();
     let seen = world.restart().last_record;
-    assert!(world.victim_leads());
+    assert_eq!(world.restart().processes[&B1], RestartPhase::Chosen);
 
+    world.commit();
     world.live(Duration::from_secs(5));
     assert!(!world.victim_leads());
     let step = RestartStep::RunCommands([B1].into());
