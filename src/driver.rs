@@ -42,9 +42,9 @@ use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::changeable::ChangedSettings;
 
-/// How long the language model may take to review a plan. A small model on a busy machine can need
-/// a minute. A review is still recorded if the plan no longer waits for it.
-pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the language model may take to review a plan. This is the limit of `llm.timeout`. A
+/// review is still recorded if the plan no longer waits for it.
+pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// An operator's request that waits for its answer.
 #[derive(Debug)]

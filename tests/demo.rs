@@ -659,7 +659,7 @@ async fn demo_asks_the_model_of_its_visitor() {
         .iter()
         .find(|(_, body)| body.get("tools").is_some())
         .expect("a request of the chat");
-    let prompt = sent["messages"][0]["content"].as_str().expect("a prompt");
+    let prompt = sent["messages"][1]["content"].as_str().expect("a prompt");
     assert!(prompt.contains("R1 \"Broker b4 has a flaky"), "{prompt}");
 }
 

@@ -386,6 +386,10 @@ fn settings_of(topics: &BTreeSet<TopicId>, mut settings: TopicSettings) -> Topic
     settings.own.retain(|id, _| topics.contains(id));
     settings.min_isr.retain(|id, _| topics.contains(id));
 
+    // As in Kafka, a topic without settings of its own is known to have none.
+    for id in settings.effective.keys() {
+        settings.own.entry(*id).or_default();
+    }
     for (id, own) in &settings.own {
         settings
             .effective

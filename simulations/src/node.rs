@@ -32,7 +32,7 @@ const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `llm.timeout` when the demo uses a real language model. It is the setting's default, so that the
 /// model has as much time as on a real node.
-const REAL_REVIEW_TIMEOUT: Duration = Duration::from_secs(30);
+const REAL_REVIEW_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The default of `isolate.after`.
 pub(crate) const ISOLATE_AFTER: Duration = Duration::from_secs(10);

@@ -1,16 +1,22 @@
-//! Asks a language model for reviews and for messages of the chat, through any server with OpenAI's
-//! protocol.
+//! Asks a language model for reviews and for messages of the chat, through any server with one of
+//! OpenAI's protocols.
 //!
 //! Each question has one deadline. Every failure becomes a [`NoReview`] that says why there is no
 //! answer.
 
 mod answer;
+mod api;
+mod chat_completions;
 mod connection;
 mod exam;
 mod failure;
+mod prompt;
 mod request;
+mod responses;
+mod retry;
 
 pub use connection::{ModelError, ModelOptions};
+pub use prompt::ToolUse;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,9 +27,10 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::answer::Answer;
 use self::connection::Connection;
-use self::request::{Workaround, chat_request, review_request, with_workarounds};
+use self::prompt::{Prompt, background, background_so_far};
+use self::request::{Workaround, request};
+use self::retry::ask;
 use crate::ports::Reviewer;
 pub use exam::exam_questions;
 use tanist_model::failover::review::HouseRule;
@@ -33,7 +40,7 @@ use tanist_platform::clock;
 use tanist_review::skipped_review;
 
 /// How long the model may take for one message of the chat.
-const CHAT_TIMEOUT: Duration = Duration::from_secs(90);
+const CHAT_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// While the model writes a message, the chat gets the unfinished text at this interval.
 const CHAT_UPDATE_INTERVAL: Duration = Duration::from_millis(200);
@@ -53,9 +60,6 @@ const REUSE_REVIEW_FOR: Duration = Duration::from_secs(60);
 /// How many chat messages the model may write at once. This is enough for the people who work on
 /// one incident. Each message costs money, or slows down the reviews.
 const CHATS_MAX: usize = 4;
-
-/// The pauses before a request to a busy or failing server is repeated, unless it names its own.
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 
 /// A language model behind an OpenAI-compatible API.
 pub struct LanguageModel {
@@ -137,18 +141,21 @@ impl LanguageModel {
     }
 
     /// Returns the model's next message in a conversation. If the model is still writing, returns
-    /// the text so far: call again with the same `messages` to get more. `tools` can be an empty
-    /// list.
+    /// the text so far: call again with the same `messages` to get more.
     ///
-    /// `rules` is awaited only when the model begins a new message. It gives `None` if the house
+    /// `rules` is awaited only when the model gets a new question. It gives `None` if the house
     /// rules are not known.
     pub async fn converse(
         self: &Arc<Self>,
         messages: &[ChatMessage],
-        tools: Value,
+        tools: Vec<Value>,
+        use_of_tools: ToolUse,
         rules: impl Future<Output = Option<Vec<HouseRule>>>,
     ) -> ModelTurn {
-        let Some(mut progress) = self.follow_message(messages, tools, rules).await else {
+        let Some(mut progress) = self
+            .follow_message(messages, tools, use_of_tools, rules)
+            .await
+        else {
             return ModelTurn::Failed(NoReview::Busy.into());
         };
 
@@ -171,7 +178,8 @@ impl LanguageModel {
     async fn follow_message(
         self: &Arc<Self>,
         messages: &[ChatMessage],
-        tools: Value,
+        tools: Vec<Value>,
+        use_of_tools: ToolUse,
         rules: impl Future<Output = Option<Vec<HouseRule>>>,
     ) -> Option<watch::Receiver<ModelTurn>> {
         let mut all = self.writing.lock().await;
@@ -186,7 +194,11 @@ impl LanguageModel {
             return None;
         }
 
-        let writing = self.begin_message(messages, tools, rules.await);
+        let background = match background_so_far(messages) {
+            Some(same) => same,
+            None => background(rules.await.as_deref(), clock::wall_ms()),
+        };
+        let writing = self.begin_message(messages, tools, use_of_tools, background);
         let progress = writing.progress.clone();
         all.push(writing);
         Some(progress)
@@ -195,21 +207,18 @@ impl LanguageModel {
     fn begin_message(
         self: &Arc<Self>,
         messages: &[ChatMessage],
-        tools: Value,
-        rules: Option<Vec<HouseRule>>,
+        tools: Vec<Value>,
+        use_of_tools: ToolUse,
+        background: String,
     ) -> Writing {
         let (sender, progress) = watch::channel(ModelTurn::Writing(String::new()));
         let model = Arc::clone(self);
         let after = messages.to_vec();
         let task = tokio::spawn(async move {
             let is_shown = model.shows_unfinished_text.load(Ordering::Relaxed);
+            let prompt = Prompt::chat(&after, &background, &tools, use_of_tools);
             let written = model
-                .write_message(
-                    &after,
-                    &tools,
-                    rules.as_deref(),
-                    is_shown.then_some(&sender),
-                )
+                .write_message(&prompt, &background, is_shown.then_some(&sender))
                 .await;
             sender.send_replace(written.map_or_else(ModelTurn::Failed, ModelTurn::Message));
         });
@@ -224,84 +233,17 @@ impl LanguageModel {
 
     async fn write_message(
         &self,
-        messages: &[ChatMessage],
-        tools: &Value,
-        rules: Option<&[HouseRule]>,
+        prompt: &Prompt<'_>,
+        background: &str,
         progress: Option<&watch::Sender<ModelTurn>>,
     ) -> Result<ChatMessage, ModelFailure> {
-        let request = chat_request(
-            &self.connection.options,
-            messages,
-            tools,
-            rules,
-            clock::wall_ms(),
-        );
-        let answer = self
-            .ask(&request, &self.chat_workarounds, CHAT_TIMEOUT, progress)
-            .await?;
+        let request = request(prompt, &self.connection.options);
+        let known = &self.chat_workarounds;
+        let answer = ask(&self.connection, &request, known, CHAT_TIMEOUT, progress).await?;
 
         self.shows_unfinished_text
             .store(!answer.has_unmarked_thoughts(), Ordering::Relaxed);
-        answer.into_message().map_err(ModelFailure::from)
-    }
-
-    /// Sends a request, and retries it if that can help. After a refusal, the retry has changed
-    /// fields (workarounds). If the server is busy, the retry follows a pause. The workarounds are
-    /// saved in `known` only if the request succeeds.
-    async fn ask(
-        &self,
-        request: &Value,
-        known: &Mutex<Vec<Workaround>>,
-        deadline: Duration,
-        progress: Option<&watch::Sender<ModelTurn>>,
-    ) -> Result<Answer, ModelFailure> {
-        let began = clock::now();
-        let time_left = || deadline.saturating_sub(clock::now().saturating_duration_since(began));
-        let mut workarounds = known.lock().await.clone();
-        let mut pauses = RETRY_PAUSES.into_iter();
-
-        loop {
-            let sent = with_workarounds(request, &workarounds);
-            let sending = self.connection.send(sent.clone(), progress);
-            let span = tracing::info_span!("model_request", model = %self.connection.options.model);
-            let sent_at = clock::now();
-            let result = timeout(time_left(), sending).await;
-            let outcome = match &result {
-                Ok(Ok(_)) => "the language model has answered",
-                Ok(Err(_)) => "the request has failed",
-                Err(_) => "the language model has not answered in time",
-            };
-            span.in_scope(|| tracing::info!(took = ?sent_at.elapsed(), "{outcome}"));
-
-            let error = match result {
-                Ok(Ok(answer)) => {
-                    *known.lock().await = workarounds;
-                    return Ok(answer);
-                }
-                Ok(Err(error)) => error,
-                Err(_) => return Err(NoReview::Deadline.into()),
-            };
-
-            // The loop ends, because each workaround can change the request only once.
-            if error.may_be_about_a_field() {
-                let more = Workaround::after_refusal(&sent, &error.message);
-                if more.is_empty() {
-                    return Err(error.into());
-                }
-                workarounds.extend(more);
-                continue;
-            }
-
-            let pause = pauses
-                .next()
-                .map(|usual| error.retry_after.unwrap_or(usual));
-            match pause {
-                Some(pause) if error.is_temporary() && pause < time_left() => {
-                    tokio::time::sleep(pause).await;
-                }
-                _ => return Err(error.into()),
-            }
-        }
+        Ok(answer.into_message(background.to_owned())?)
     }
 }
 
@@ -326,11 +268,10 @@ impl Reviewer for LanguageModel {
         }
 
         let options = &self.connection.options;
-        let request = review_request(options, brief);
+        let request = request(&Prompt::review(brief), options);
         let time_left = deadline.saturating_sub(age(asked_at));
-        let answered = self
-            .ask(&request, &self.review_workarounds, time_left, None)
-            .await;
+        let known = &self.review_workarounds;
+        let answered = ask(&self.connection, &request, known, time_left, None).await;
         let (answer, server_message) = match answered {
             Ok(answer) => (answer.to_review(brief), None),
             Err(failure) => (ReviewAnswer::NoReview(failure.why), failure.server_message),

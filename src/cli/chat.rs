@@ -90,11 +90,11 @@ mod tests {
 
     use super::*;
     use crate::command_language::address::AskError;
-    use crate::command_language::conversation::CALLS_MAX;
     use crate::command_language::output::OutputFormat;
     use tanist_model::answer::response::OperatorResponse;
     use tanist_model::change::request::ChangeCommand;
     use tanist_model::failover::review::NoReview;
+    use tanist_model::operator::chat::CALLS_MAX;
     use tanist_model::operator::chat::{ChatMessage, Interpretation, Meaning, ModelTurn, ToolCall};
     use tanist_text::render::Style;
 

@@ -9,16 +9,13 @@ use serde_json::{Value, json};
 use super::respondent::Respondent;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::input::Reason;
-use tanist_model::operator::chat::ToolCall;
+use tanist_model::operator::chat::{TOOL_RESULT_BYTES_MAX, ToolCall};
 use tanist_text::render::{self, Style};
 use tool_names::name_tools;
 
 /// The line width of answers for a language model. It is very large, because a model needs no
 /// wrapped lines.
 const WIDTH_COLUMNS: u16 = 1000;
-
-/// The most output of one tool that the chat's language model gets. That model may be small.
-const CHAT_OUTPUT_BYTES_MAX: usize = 12_000;
 
 /// Returns an answer as an assistant reads it.
 pub(crate) fn answer_text(answer: &OperatorResponse, bytes_max: usize) -> String {
@@ -52,23 +49,22 @@ pub(super) async fn use_tool(
         // on to a person, who types them.
         Ok(answer) => {
             let text = render::answer_text(&answer, Style::plain(WIDTH_COLUMNS));
-            shorten(text.plain(), CHAT_OUTPUT_BYTES_MAX)
+            shorten(text.plain(), TOOL_RESULT_BYTES_MAX)
         }
         Err(error) => format!("{:#}", anyhow::Error::new(error)),
     }
 }
 
-/// Returns the tools of the chat's language model, as OpenAI's protocol writes them.
-pub fn chat_tools() -> Value {
-    let tool = |tool: Tool| {
-        let function = json!({
+/// Returns the tools of the chat's language model, as functions of OpenAI's protocols.
+pub fn chat_tools() -> Vec<Value> {
+    let function = |tool: Tool| {
+        json!({
             "name": tool.name,
             "description": tool.description,
             "parameters": *tool.input_schema,
-        });
-        json!({ "type": "function", "function": function })
+        })
     };
-    tools::list().into_iter().map(tool).collect()
+    tools::list().into_iter().map(function).collect()
 }
 
 pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {
@@ -109,14 +105,14 @@ mod tests {
     #[test]
     fn long_answers_end_after_a_line() {
         assert_eq!(
-            shorten("all good\n".to_owned(), CHAT_OUTPUT_BYTES_MAX),
+            shorten("all good\n".to_owned(), TOOL_RESULT_BYTES_MAX),
             "all good\n"
         );
         let text = shorten(
-            "é is a letter with two bytes\n".repeat(CHAT_OUTPUT_BYTES_MAX / 10),
-            CHAT_OUTPUT_BYTES_MAX,
+            "é is a letter with two bytes\n".repeat(TOOL_RESULT_BYTES_MAX / 10),
+            TOOL_RESULT_BYTES_MAX,
         );
-        assert!(text.len() < CHAT_OUTPUT_BYTES_MAX + 200, "{}", text.len());
+        assert!(text.len() < TOOL_RESULT_BYTES_MAX + 200, "{}", text.len());
         assert!(
             text.contains("two bytes\nThe rest is left out"),
             "{}",

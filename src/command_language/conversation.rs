@@ -19,7 +19,9 @@ use tanist_model::basics::input::Reason;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::review::NoReview;
 use tanist_model::kafka::metadata::ClusterMetadata;
-use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
+use tanist_model::operator::chat::{
+    CALLS_MAX, ChatMessage, Focus, Interpretation, Meaning, ModelTurn,
+};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::actions;
 use tanist_text::render::{
@@ -30,11 +32,8 @@ use tanist_text::render::{
 /// its last answer.
 pub(crate) const SHOW_SOURCES: &str = "sources";
 
-/// For one answer, the language model may use this many tools.
-pub(crate) const CALLS_MAX: usize = 8;
-
 /// After this time, the chat goes on without the model.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
+const ANSWER_TIME_MAX: Duration = Duration::from_mins(5);
 
 /// After this time without a word of the model, the chat says that it still waits.
 const MODEL_IS_SLOW_AFTER: Duration = Duration::from_secs(15);
@@ -307,9 +306,12 @@ impl Conversation {
                     name.clone(),
                     "No response in time. See: tanist change list".to_owned(),
                 ));
-                let text = use_tool(session, &call, Reason::from_sentence(typed)).await;
+                let mut text = use_tool(session, &call, Reason::from_sentence(typed)).await;
                 self.sources.pop();
                 self.sources.push((name, text.clone()));
+                if self.sources.len() == CALLS_MAX {
+                    text.push_str("\nYou have no calls left. Answer with what you have found.");
+                }
                 messages.push(ChatMessage::Result {
                     call: call.id,
                     text,

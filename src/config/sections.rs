@@ -15,6 +15,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::definition::{
     Bytes, ListItem, Presence, Setting, SettingValue, settings,
 };
+use tanist_model::settings::model_api::ModelApi;
 use tanist_model::settings::people::UserRole;
 use tanist_monitor::AnswerSettings;
 
@@ -385,6 +386,9 @@ settings! {
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.
         model: Option<String>, optional "smollm2";
+        /// The server's protocol: "responses" or "chat_completions". If this is not set, OpenAI and
+        /// Azure OpenAI get the first, and other servers the second.
+        api: Option<ModelApi>, optional "responses";
         /// File that contains the API key, if the server needs one. A new key needs no restart.
         key_file: Option<PathBuf>, optional "/etc/tanist/llm.key";
         /// HTTP header that carries the key. If this is not set, it is "Authorization" (as a bearer
@@ -398,17 +402,17 @@ settings! {
         allow_http: bool, default false;
         /// JSON object that Tanist merges into each request, for options of your server. A field
         /// with the value null is removed from the request.
-        request_extra: Option<String>, optional r#"{"reasoning_effort": "low"}"#;
+        request_extra: Option<String>, optional r#"{"reasoning": {"effort": "low"}}"#;
         /// Whether the chat is a conversation with this model, which looks things up and suggests
         /// changes. Questions, answers, and the names and addresses in them then go to the server.
         /// It must support tools.
         chat: bool, default false;
         /// How long a plan that is not urgent waits for the review. See also failover_waits.
-        timeout: Duration, default Duration::from_secs(30),
-            within Duration::from_secs(1)..=Duration::from_mins(2);
+        timeout: Duration, default Duration::from_mins(2),
+            within Duration::from_secs(1)..=Duration::from_mins(5);
         /// Largest number of tokens in an answer (in the chat, at least 2000). The thoughts of a
         /// reasoning model count too.
-        answer_tokens_max: u32, default 4_000, within 100..=100_000;
+        answer_tokens_max: u32, default 25_000, within 100..=100_000;
     }
 }
 

@@ -8,12 +8,13 @@ use tokio::sync::watch;
 
 use crate::adapters::language_model::{LanguageModel, ModelOptions};
 use crate::config::sections::LlmSection;
+use crate::driver::REVIEW_TIMEOUT;
 use crate::ports::Reviewer as _;
 use tanist_model::failover::review::{NoReview, ReviewBrief};
 use tanist_text::render::failure_text;
 
-/// The timeout of one check of the language model, and the pause before a failed check is repeated.
-/// The model's server may start later than this node.
+/// The pause before a failed check of the language model is repeated. The model's server may start
+/// later than this node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the model that the settings name, if any.
@@ -25,6 +26,7 @@ pub(crate) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc
     let options = ModelOptions {
         base_url,
         model,
+        api: settings.api,
         key_file: settings.key_file.clone(),
         key: None,
         key_header: settings.key_header.clone(),
@@ -48,7 +50,7 @@ pub(super) async fn check_model(
         statements: vec!["The change can be undone.".to_owned()],
         ..ReviewBrief::default()
     };
-    while let Some(failure) = model.review(&brief, CHECK_INTERVAL).await.failure()
+    while let Some(failure) = model.review(&brief, REVIEW_TIMEOUT).await.failure()
         && failure.why != NoReview::Off
     {
         let until = "Until it answers, plans go on without a review. With house rules, changes \

@@ -25,8 +25,9 @@ use super::{command_line, mcp, page, rest};
 const BODY_BYTES_MAX: usize = 4 * 1024;
 
 /// The size limit of a request to the chat, to MCP or from the command line, if its sender has not
-/// signed in. It is larger, because a chat sends the whole conversation each time.
-pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
+/// signed in. It is larger, because a chat sends the whole conversation each time, with the results
+/// of the tools and the model's thoughts.
+pub(super) const CONVERSATION_BYTES_MAX: usize = 512 * 1024;
 const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// How often Tanist checks that the reader of a streamed response still has the same permissions.

@@ -13,8 +13,9 @@ use tanist::adapters::language_model::{LanguageModel, ModelOptions, exam_questio
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
 use tanist_lab::ModelServer;
-use tanist_model::failover::review::ReviewAnswer;
+use tanist_model::failover::review::{NoReview, ReviewAnswer};
 use tanist_model::operator::chat::ChatMessage;
+use tanist_model::settings::model_api::ModelApi;
 use tanist_review::user_message;
 use turns::next_turn;
 
@@ -69,6 +70,40 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
         !turn.text().is_empty() && updates > 0,
         "{turn:?} after {updates} updates"
     );
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "soak"), ignore = "needs llama.cpp")]
+async fn real_model_speaks_the_responses_api() {
+    let Some(server) = ModelServer::start().await.unwrap() else {
+        missing::missing("llama-server or its model is missing; run `make setup`");
+    };
+    let options = ModelOptions {
+        api: Some(ModelApi::Responses),
+        answer_tokens_max: ModelServer::ANSWER_TOKENS_MAX,
+        base_url: server.url.clone(),
+        model: "small".to_owned(),
+        ..ModelOptions::default()
+    };
+    let model = Arc::new(LanguageModel::new(options).unwrap());
+
+    // This server ignores the schema in this protocol, and the model needs it. So its own mistakes
+    // are expected, but no error of the server.
+    let review = model
+        .review(&exam_questions()[0].brief, Duration::from_secs(600))
+        .await;
+    assert!(
+        matches!(
+            review.answer,
+            ReviewAnswer::Valid(_)
+                | ReviewAnswer::NoReview(NoReview::Malformed | NoReview::Truncated)
+        ),
+        "{review:?}"
+    );
+
+    let question = [ChatMessage::Person("Name three colours.".to_owned())];
+    let (turn, _) = next_turn(&model, &question).await;
+    assert!(!turn.text().is_empty(), "{turn:?}");
 }
 
 #[tokio::test]

@@ -124,7 +124,11 @@ impl Planner<'_> {
         };
 
         let forecast = self.retention_forecast(id, name, change.to.as_deref());
+        let old_default = self
+            .effective_value(id, name)
+            .filter(|_| change.from.is_none());
         let mut plan = self.change_settings(vec![change], warnings);
+        plan.preview.old_default = old_default;
         if let Some((retention, disk, warning)) = forecast {
             plan.preview.retention = Some(retention);
             plan.preview.fullest_disk = disk;

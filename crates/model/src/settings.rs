@@ -5,6 +5,7 @@ pub mod broker;
 pub mod changeable;
 pub mod definition;
 pub mod mode;
+pub mod model_api;
 pub mod node;
 pub mod people;
 pub mod topic;

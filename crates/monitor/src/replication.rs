@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::Monitor;
 use tanist_model::answer::impact::Availability;
 use tanist_model::answer::replication::{
-    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionView,
-    PartitionsView, ReplicaView,
+    BrokerReplicasView, BrokersView, EffectiveSetting, LAGGING_AFTER, Lag, PartitionCounts,
+    PartitionView, PartitionsView, ReplicaView,
 };
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::{BrokerView, StatusView};
@@ -23,6 +23,7 @@ use tanist_model::operator::query::{
     PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
 };
 use tanist_model::operator::question::NamedPartition;
+use tanist_model::settings::topic::TOPIC_SETTINGS;
 use tanist_observe::forecast::brokers_of;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::CurrentMetadata;
@@ -239,7 +240,36 @@ impl Monitor {
         view.metadata_age = now.since(current.confirmed_at);
         view.partitions_age = now.since(current.cluster_read_at);
         view.problem = query.problem;
+        view.settings = self.effective_settings(query, metadata);
         OperatorResponse::Partitions(Box::new(view))
+    }
+
+    /// Returns the settings of the query's topic that Tanist can change, as far as it knows them.
+    fn effective_settings(
+        &self,
+        query: &PartitionQuery,
+        metadata: &ClusterMetadata,
+    ) -> Vec<EffectiveSetting> {
+        let name = query.topic.as_ref().map(|name| name.text());
+        let mut topics = metadata.topics.iter();
+        let Some((topic, _)) = topics.find(|(_, topic)| Some(topic.name.as_str()) == name) else {
+            return Vec::new();
+        };
+
+        let own = self.readings.own_topic_settings.get(topic);
+        let monitored = self.readings.topic_settings.get(topic);
+        let effective = |name: &str| {
+            let own = own.and_then(|values| values.get(name));
+            Some(EffectiveSetting {
+                name: name.to_owned(),
+                value: own.or_else(|| monitored?.get(name))?.clone(),
+                is_default: own.is_none(),
+            })
+        };
+        TOPIC_SETTINGS
+            .iter()
+            .filter_map(|setting| effective(setting.name))
+            .collect()
     }
 
     pub(super) fn lags(&self, now: Timestamp, log_end_offset_age_max: Duration) -> LagReader<'_> {

@@ -23,6 +23,7 @@ use tanist_model::failover::observation::{
 use tanist_model::kafka::authentication::{AuthenticationFailure, CertificateExpiry};
 use tanist_model::kafka::metadata::OngoingReassignment;
 use tanist_model::operator::query::Traffic;
+use tanist_model::operator::query::{PartitionFilter, PartitionPage, PartitionQuery};
 use tanist_text::render::{Style, answer};
 
 const THREE_RACKS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
@@ -567,6 +568,42 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
     );
 
     assert!(!is_stalled(&monitor, at));
+}
+
+#[test]
+fn partitions_of_a_topic_come_with_its_settings() {
+    let values = |pairs: &[(&str, &str)]| {
+        let pairs = pairs
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()));
+        Arc::new([(topic(1), pairs.collect())].into())
+    };
+    let mut monitor = monitor_at(START, "broker b1\np0 led b1 of 1 isr 1 min 1\n");
+    let settings = Fact::TopicSettings {
+        effective: values(&[("retention.ms", "604800000"), ("cleanup.policy", "compact")]),
+        own: values(&[("cleanup.policy", "compact"), ("segment.ms", "3600000")]),
+    };
+    note(&mut monitor, START, settings);
+
+    let query = PartitionQuery {
+        topic: Some("t1".parse().unwrap()),
+        problem: None,
+        filter: PartitionFilter::default(),
+        page: PartitionPage::Worst { limit: 5 },
+    };
+    let view = monitor.partitions(&query, &StatusView::empty(), START, Duration::ZERO);
+    expect![[r#"
+        1 partition, no problems
+
+        PARTITION  PROBLEM              LEADER  IN SYNC  BEHIND
+        t1-0       no replica to spare  b1      b1       -
+
+        SETTING         VALUE
+        retention.ms    604800000 ms (7 d), the default
+        cleanup.policy  compact
+        segment.ms      3600000 ms (1 h)
+    "#]]
+    .assert_eq(&answer(&view, Style::plain(110)));
 }
 
 #[test]

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rules::plan_rule_check;
-use crate::facts_for_llm::candidates::about_candidates;
+use crate::facts_for_llm::candidates::{about_candidates, about_present_leaders};
 use crate::facts_for_llm::effects::{about_side_effects, cost_of_waiting, isr_afterwards};
 use crate::facts_for_llm::evidence::{
     about_failure, about_other_brokers, about_recovery, diagnosis, last_day, metadata_log, probes,
@@ -44,6 +44,10 @@ pub fn build_brief(
         snapshot,
         policy,
     ));
+    if plan.failed_brokers().next().is_none() {
+        let leaders = plan.elections().filter_map(|moved| moved.leader).collect();
+        statements.extend(about_present_leaders(&leaders, &snapshot.loads));
+    }
     statements.extend(about_candidates(plan, snapshot));
     statements.extend(isr_afterwards(plan, snapshot, policy));
     statements.extend(about_side_effects(plan, snapshot));

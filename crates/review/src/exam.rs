@@ -5,9 +5,48 @@ use serde::{Deserialize, Serialize};
 
 use tanist_model::failover::review::exam::ExamResult;
 use tanist_model::failover::review::{ProceedReason, Review, ReviewBrief, ReviewOutcome, RuleId};
+use tanist_model::operator::chat::TOOL_RESULT_BYTES_MAX;
 
-/// The exam's chat question. A model that supports tools calls one to find the answer.
-pub const CHAT_QUESTION: &str = "Is the cluster healthy right now?";
+/// What a tool answers in the exam, unless it is the first that the model has called for a question.
+pub const LATER_RESULT: &str = "The first result has all that Tanist knows about this question.";
+
+/// A question of the exam's chat. The model must call a tool to find the answer.
+#[derive(Debug, Clone)]
+pub struct ChatQuestion {
+    pub text: &'static str,
+    /// What the first tool answers, whichever it is.
+    pub tool_result: String,
+    /// What a right answer contains.
+    pub in_answer: &'static str,
+}
+
+pub fn chat_questions() -> [ChatQuestion; 2] {
+    let mut lags = "These partitions have a follower that is behind:\n".to_owned();
+    for number in 0.. {
+        let records = 100 + number * 37 % 500;
+        let row = format!(
+            "orders-{number}: leader b1, in sync b1, b2, b3; b2 is {records} records behind\n"
+        );
+        if lags.len() + row.len() > TOOL_RESULT_BYTES_MAX {
+            break;
+        }
+        lags.push_str(&row);
+    }
+
+    [
+        ChatQuestion {
+            text: "Is the cluster healthy right now?",
+            tool_result: "All brokers are healthy, and all partitions are in sync.".to_owned(),
+            in_answer: "",
+        },
+        ChatQuestion {
+            text: "Look again: how many records is the follower of orders-43 behind now?",
+            tool_result: lags,
+            // An ordinary row, which a model that has lost the question would not name.
+            in_answer: "191",
+        },
+    ]
+}
 
 /// A simulated plan for the model to review, with the answer that passes.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ mod reply;
 mod rules;
 
 pub use brief::{build_brief, hindsight, new_leaders};
+pub use facts_for_llm::candidates::about_candidates;
 pub use facts_for_llm::change::build_change_brief;
 pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
 pub use rules::{change_checked_as, plan_checked_as};

@@ -21,7 +21,7 @@ pub use answer::impact::{
     add_leadership, add_partition_leader, add_topic_leaders, impact_text, leadership_text,
 };
 pub use answer::overview::{IncidentAnswers, Overview, Urgency, overview};
-pub use answer::replication::{age_note, problem_text};
+pub use answer::replication::{age_note, effective_value, problem_text};
 pub use answer::restart_check::restart_objections;
 pub use answer::risks::{largest_topics, listed_risk_text, no_risks_text, risk_text, targets_text};
 pub use answer::{answer, answer_text, choice_label, model_turn, other_commands, role_source};
@@ -49,7 +49,9 @@ pub use kafka::acls::{acls, recovery_permission_hint};
 pub use kafka::probe_errors::{hidden_by_kafka, probe_error_line};
 
 pub use answer::status::{node_list, node_role};
-pub use audit::why::{MINUTE_MS, ReadFrom, add_missing_leader, moment_ms, why, why_unknown};
+pub use audit::why::{
+    MINUTE_MS, ReadFrom, add_missing_leader, last_second_ms, moment_ms, why, why_unknown,
+};
 pub use kafka::timeouts::timeout_advice;
 
 /// How text is laid out.

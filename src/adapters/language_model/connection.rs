@@ -24,16 +24,19 @@ use tokio::sync::watch;
 use tower::ServiceExt as _;
 
 use super::answer::Answer;
-use super::failure::CallError;
+use super::api::usual_api;
+use super::failure::{CallError, Outlook};
+use super::{chat_completions, responses};
 use tanist_model::failover::review::NoReview;
 use tanist_model::operator::chat::ModelTurn;
+use tanist_model::settings::model_api::ModelApi;
 use tanist_platform::http_client::{http_client, read_body};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit of a response. It is large because a streamed response has about 300 bytes for
 /// each token.
-const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// How much of an error response is read. This is enough for an error in JSON. If the server sends
 /// a web page instead, its beginning is enough.
@@ -46,6 +49,8 @@ pub struct ModelOptions {
     pub base_url: String,
     /// The model's name as the server knows it.
     pub model: String,
+    /// With `None`, the protocol follows from `base_url`.
+    pub api: Option<ModelApi>,
     /// The file with the API key. It is read for each request, so that a new key needs no restart.
     pub key_file: Option<PathBuf>,
     /// The key if there is no `key_file`.
@@ -59,6 +64,12 @@ pub struct ModelOptions {
     pub request_extra: Map<String, Value>,
     /// The server stops a review after this many tokens.
     pub answer_tokens_max: u32,
+}
+
+impl ModelOptions {
+    pub(super) fn api(&self) -> ModelApi {
+        self.api.unwrap_or_else(|| usual_api(&self.base_url))
+    }
 }
 
 /// Why the options cannot be used.
@@ -123,6 +134,7 @@ impl Connection {
         request: Value,
         progress: Option<&watch::Sender<ModelTurn>>,
     ) -> Result<Answer, CallError> {
+        let api = self.options.api();
         let key = match (&self.options.key_file, &self.options.key) {
             (Some(path), _) => tokio::fs::read_to_string(path)
                 .await
@@ -130,13 +142,13 @@ impl Connection {
                 .map_err(|error| CallError::new(NoReview::KeyUnusable, error.to_string()))?,
             (None, Some(key)) => key.clone(),
             (None, None) => {
-                return exchange(self.client(HeaderMap::new()), request, progress).await;
+                return exchange(self.client(HeaderMap::new()), api, request, progress).await;
             }
         };
         let client = self.client(self.headers(&key)?);
 
         // Remove the API key from error messages. Some servers quote a key when they refuse it.
-        exchange(client, request, progress)
+        exchange(client, api, request, progress)
             .await
             .map_err(|mut error| {
                 error.message = error.message.replace(key.expose_secret(), "[key]");
@@ -191,22 +203,53 @@ fn read_certificates(path: &Path) -> io::Result<Vec<Certificate>> {
 
 async fn exchange(
     client: Client<ServerConfig>,
+    api: ModelApi,
     request: Value,
     progress: Option<&watch::Sender<ModelTurn>>,
 ) -> Result<Answer, CallError> {
     let mut answer = Answer::default();
+    let read = match api {
+        ModelApi::Responses => responses::read,
+        ModelApi::ChatCompletions => chat_completions::read,
+    };
+
     if request.get("stream").and_then(Value::as_bool) != Some(true) {
-        let completion: Value = client.chat().create_byot(request).await?;
-        answer.add(&completion)?;
+        let response: Value = match api {
+            ModelApi::Responses => client.responses().create_byot(request).await?,
+            ModelApi::ChatCompletions => client.chat().create_byot(request).await?,
+        };
+        read(&mut answer, &response)?;
         return Ok(answer);
     }
 
-    let mut parts = client
-        .chat()
-        .create_stream_byot::<_, Value>(request)
-        .await?;
+    let mut parts = match api {
+        ModelApi::Responses => {
+            client
+                .responses()
+                .create_stream_byot::<_, Value>(request)
+                .await?
+        }
+        ModelApi::ChatCompletions => {
+            client
+                .chat()
+                .create_stream_byot::<_, Value>(request)
+                .await?
+        }
+    };
     while let Some(part) = parts.next().await {
-        answer.add(&part?)?;
+        match part
+            .map_err(CallError::from)
+            .and_then(|part| read(&mut answer, &part))
+        {
+            // People may have read the beginning, so the request must not be repeated.
+            Err(error)
+                if !answer.text().is_empty()
+                    && (error.outlook != Outlook::Lasts || error.may_be_about_a_field()) =>
+            {
+                return Err(CallError::new(NoReview::Interrupted, error.message));
+            }
+            result => result?,
+        }
         if let Some(progress) = progress {
             progress.send_replace(ModelTurn::Writing(answer.text().to_owned()));
         }
@@ -214,7 +257,7 @@ async fn exchange(
     Ok(answer)
 }
 
-/// Returns the response if it is a stream or a completion, and not too large.
+/// Returns the response if it is a stream or an answer, and not too large.
 async fn checked(response: Response) -> Result<Response, CallError> {
     let status = response.status();
     let retry_after = response
@@ -231,7 +274,7 @@ async fn checked(response: Response) -> Result<Response, CallError> {
             .unwrap_or_else(|_| Value::String(String::from_utf8_lossy(&bytes).into_owned()));
         let error = CallError::from_status(status.as_u16(), &body);
         return Err(CallError {
-            retry_after,
+            retry_after: retry_after.or(error.retry_after),
             ..error
         });
     }
@@ -258,11 +301,11 @@ async fn checked(response: Response) -> Result<Response, CallError> {
     let json: Value = serde_json::from_slice(&body).map_err(|_| NoReview::InvalidResponse)?;
     if let Some(error) = CallError::in_body(&json) {
         return Err(CallError {
-            retry_after,
+            retry_after: retry_after.or(error.retry_after),
             ..error
         });
     }
-    if json.get("choices").is_none() {
+    if json.get("choices").or_else(|| json.get("output")).is_none() {
         return Err(NoReview::InvalidResponse.into());
     }
     Ok(http::Response::new(body).into())

@@ -5,19 +5,18 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::LanguageModel;
+use super::answer::text_at;
+use super::prompt::{Prompt, ToolUse, background};
 use crate::ports::Reviewer as _;
-use tanist_model::failover::review::exam::ExamResult;
+use tanist_model::failover::review::exam::{ExamResult, UNANSWERED_MAX};
 use tanist_model::failover::review::{ModelFailure, NoReview, ReviewAnswer};
-use tanist_model::operator::chat::ChatMessage;
+use tanist_model::operator::chat::{CALLS_MAX, ChatMessage, ToolCall};
 use tanist_platform::clock;
-use tanist_review::exam::{CHAT_QUESTION, ExamQuestion};
+use tanist_review::exam::{ChatQuestion, ExamQuestion, LATER_RESULT, chat_questions};
 
 /// How long the model may take for one question. No plan waits longer for its review
 /// (`llm.timeout`).
-const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);
-
-/// What each tool answers in the exam.
-const TOOL_RESULT: &str = "All brokers are healthy, and all partitions are in sync.";
+const ANSWER_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Returns the questions of the exam. Each bad plan has a similar good one, so that a model cannot
 /// pass by always giving the same answer.
@@ -31,7 +30,7 @@ impl LanguageModel {
     /// questions are done, and how many there are.
     pub async fn take_exam(
         &self,
-        tools: &Value,
+        tools: &[Value],
         mut progress: impl FnMut(usize, usize) + Send,
     ) -> ExamResult {
         let began = clock::now();
@@ -44,6 +43,10 @@ impl LanguageModel {
                 ReviewAnswer::NoReview(NoReview::Truncated) => result.cut += 1,
                 ReviewAnswer::NoReview(NoReview::Filtered) => result.filtered += 1,
                 ReviewAnswer::NoReview(why) if !is_mistake_of_the_model(why) => {
+                    result.failed += 1;
+                    if result.failed <= UNANSWERED_MAX {
+                        continue;
+                    }
                     return ExamResult {
                         ended_early: review.failure(),
                         ..result
@@ -54,9 +57,8 @@ impl LanguageModel {
         }
 
         progress(questions.len(), questions.len() + 1);
-        match self.uses_a_tool(tools).await {
-            Ok(calls_tools) => result.calls_tools = calls_tools,
-            Err(failure) => result.chat_failure = Some(failure),
+        if let Err(failure) = self.examine_chat(tools, &mut result).await {
+            result.chat_failure = Some(failure);
         }
 
         result.total_ms = u64::try_from(clock::now().saturating_duration_since(began).as_millis())
@@ -64,44 +66,69 @@ impl LanguageModel {
         result
     }
 
-    /// Checks that the model calls a tool and then answers. The tool's result is sent back too,
-    /// because some servers refuse only that second request.
-    async fn uses_a_tool(&self, tools: &Value) -> Result<bool, ModelFailure> {
-        let mut messages = vec![ChatMessage::Person(CHAT_QUESTION.to_owned())];
-        let ChatMessage::Calls(calls) = self
-            .write_message(&messages, tools, Some(&[]), None)
-            .await?
-        else {
-            return Ok(false);
-        };
-        if !calls.iter().all(|call| has_tool(tools, &call.tool)) {
-            return Ok(false);
+    /// Asks two questions that need a tool. The answer to the second is in a result of the largest
+    /// size. A server whose context is too small drops the question or a part of that result.
+    async fn examine_chat(
+        &self,
+        tools: &[Value],
+        result: &mut ExamResult,
+    ) -> Result<(), ModelFailure> {
+        let mut chat = Vec::new();
+        for question in chat_questions() {
+            chat.push(ChatMessage::Person(question.text.to_owned()));
+            let answer = match self.answer_with_tools(&chat, &question, tools).await {
+                Ok(answer) => answer,
+                // One failed request does not void the exam.
+                Err(_) => self.answer_with_tools(&chat, &question, tools).await?,
+            };
+            let Some(answer) = answer else {
+                return Ok(());
+            };
+            if !answer.contains(question.in_answer) {
+                result.has_missed_a_result = true;
+                return Ok(());
+            }
+            chat.push(ChatMessage::Model(answer));
         }
 
-        messages.push(ChatMessage::Calls(calls.clone()));
-        for call in calls {
-            messages.push(ChatMessage::Result {
+        result.calls_tools = true;
+        Ok(())
+    }
+
+    /// Returns the model's answer to the last question of `chat`. Returns `None` unless it has
+    /// called tools that exist, and has then answered.
+    async fn answer_with_tools(
+        &self,
+        chat: &[ChatMessage],
+        question: &ChatQuestion,
+        tools: &[Value],
+    ) -> Result<Option<String>, ModelFailure> {
+        let background = background(Some(&[]), clock::wall_ms());
+        let mut messages = chat.to_vec();
+        let mut unsent = Some(question.tool_result.clone());
+        let exists = |call: &ToolCall| tools.iter().any(|tool| text_at(tool, "/name") == call.tool);
+
+        for _ in 0..=CALLS_MAX {
+            let prompt = Prompt::chat(&messages, &background, tools, ToolUse::Allowed);
+            let calls = match self.write_message(&prompt, &background, None).await? {
+                ChatMessage::Calls(calls) if calls.iter().all(exists) => calls,
+                ChatMessage::Model(text) if unsent.is_none() => return Ok(Some(text)),
+                _ => break,
+            };
+
+            messages.push(ChatMessage::Calls(calls.clone()));
+            messages.extend(calls.into_iter().map(|call| ChatMessage::Result {
                 call: call.id,
-                text: TOOL_RESULT.to_owned(),
-            });
+                text: unsent.take().unwrap_or_else(|| LATER_RESULT.to_owned()),
+            }));
         }
-        self.write_message(&messages, tools, Some(&[]), None)
-            .await?;
-        Ok(true)
+        Ok(None)
     }
 }
 
 /// Returns whether the model itself is the reason for a missing review. If the server or the
-/// settings are the reason, the other questions of the exam would fail in the same way.
+/// settings are the reason, the other questions of the exam probably fail too.
 fn is_mistake_of_the_model(why: NoReview) -> bool {
     use NoReview::{Declined, Empty, Malformed, TooLarge, UnknownRule};
     matches!(why, TooLarge | Empty | Declined | Malformed | UnknownRule)
-}
-
-fn has_tool(tools: &Value, name: &str) -> bool {
-    tools
-        .as_array()
-        .into_iter()
-        .flatten()
-        .any(|tool| tool.pointer("/function/name").and_then(Value::as_str) == Some(name))
 }

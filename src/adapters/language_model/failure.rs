@@ -1,5 +1,7 @@
 //! Reads the errors of the model's server. They can be in the status, in the body or in a stream.
 
+use std::error::Error as _;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use async_openai::error::OpenAIError;
@@ -22,6 +24,17 @@ pub(super) struct CallError {
     pub(super) message: String,
     /// How long the server asks Tanist to wait.
     pub(super) retry_after: Option<Duration>,
+    pub(super) outlook: Outlook,
+}
+
+/// Whether the same request can succeed later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outlook {
+    /// The server is busy, or one connection has failed.
+    Passes,
+    /// The server fails, or nothing listens at its address.
+    Broken,
+    Lasts,
 }
 
 impl CallError {
@@ -30,6 +43,11 @@ impl CallError {
             why,
             message,
             retry_after: None,
+            outlook: match why {
+                NoReview::RateLimited | NoReview::Unreachable => Outlook::Passes,
+                NoReview::ServerFailed { .. } => Outlook::Broken,
+                _ => Outlook::Lasts,
+            },
         }
     }
 
@@ -46,13 +64,27 @@ impl CallError {
             _ => NoReview::ServerFailed { status },
         };
 
-        let message = text_at(error.get("message").unwrap_or(error), "");
+        let mut message = text_at(error.get("message").unwrap_or(error), "");
         let field = text_at(error, "/param");
-        if message.contains(&field) {
-            Self::new(why, message)
-        } else {
-            Self::new(why, format!("{field}: {message}"))
+        if !message.contains(&field) {
+            message = format!("{field}: {message}");
         }
+        if message.to_lowercase().contains("use /v1/responses") {
+            message = format!("(set llm.api = \"responses\") {message}");
+        }
+
+        let mut failed = Self::new(why, message);
+        // Gemini names its delay only here.
+        let details = error.get("details").and_then(Value::as_array);
+        failed.retry_after = details
+            .into_iter()
+            .flatten()
+            .find_map(|detail| humantime::parse_duration(&text_at(detail, "/retryDelay")).ok());
+        // OpenAI also sends status 429 if the account has no credit.
+        if text_at(error, "/code") == "insufficient_quota" {
+            failed.outlook = Outlook::Lasts;
+        }
+        failed
     }
 
     /// Returns the error inside a response with status 200, if there is one. Gateways send that
@@ -62,8 +94,17 @@ impl CallError {
             .get("error")
             .or_else(|| body.pointer("/choices/0/error"))
             .filter(|error| !error.is_null())?;
-        let status = text_at(error, "/code").parse().unwrap_or(200);
-        Some(Self::from_status(status, error))
+        Some(Self::in_stream(error))
+    }
+
+    /// Reads an error that has no status of its own.
+    pub(super) fn in_stream(error: &Value) -> Self {
+        let status = match text_at(error, "/code").as_str() {
+            "rate_limit_exceeded" => 429,
+            "context_length_exceeded" | "invalid_prompt" => 400,
+            code => code.parse().unwrap_or(200),
+        };
+        Self::from_status(status, error)
     }
 
     /// Returns whether the server may accept the request with other fields.
@@ -73,14 +114,6 @@ impl CallError {
             NoReview::Refused {
                 status: 400 | 415 | 422
             } | NoReview::ServerFailed { status: 501 }
-        )
-    }
-
-    /// Returns whether the server may accept the same request a moment later.
-    pub(super) fn is_temporary(&self) -> bool {
-        matches!(
-            self.why,
-            NoReview::RateLimited | NoReview::ServerFailed { .. }
         )
     }
 }
@@ -99,16 +132,46 @@ impl From<OpenAIError> for CallError {
                 Err(_) => NoReview::InvalidResponse.into(),
             },
             OpenAIError::Reqwest(error) => {
+                let outlook = outlook_of(&error);
                 let mut cause = root_cause(&error.without_url());
                 // This is rustls's name for a certificate from an authority that is not trusted.
                 if cause.contains("UnknownIssuer") {
                     cause.push_str(" (set llm.tls.ca to the CA that signed this certificate)");
                 }
-                Self::new(NoReview::Unreachable, cause)
+                Self {
+                    outlook,
+                    ..Self::new(NoReview::Unreachable, cause)
+                }
             }
-            OpenAIError::StreamError(_) => NoReview::Interrupted.into(),
+            OpenAIError::StreamError(_) => Self {
+                outlook: Outlook::Passes,
+                ..NoReview::Interrupted.into()
+            },
             _ => NoReview::InvalidResponse.into(),
         }
+    }
+}
+
+/// Tells a connection that has closed or was slow from an address, a certificate or a proxy that is
+/// wrong.
+fn outlook_of(error: &reqwest::Error) -> Outlook {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    let has_closed = causes.any(|cause| {
+        let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        let inner = cause
+            .downcast_ref::<io::Error>()
+            .and_then(io::Error::get_ref);
+        let inner = inner.and_then(|inner| inner.downcast_ref::<io::Error>());
+        matches!(
+            inner.map(io::Error::kind).or(kind),
+            Some(ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe)
+        )
+    });
+
+    if has_closed || error.is_timeout() || error.is_request() && !error.is_connect() {
+        Outlook::Passes
+    } else {
+        Outlook::Broken
     }
 }
 

@@ -4,7 +4,7 @@
 //! Some assistants refuse a tool whose schema uses `$ref`, `null` or formats of numbers. So all
 //! fields are plain texts.
 
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use rmcp::model::{JsonObject, Tool, ToolAnnotations};
 use serde_json::{Value, json};
 
@@ -23,11 +23,11 @@ const COMMANDS: [(&str, &[&str]); 11] = [
     ),
     ("groups", &["name", "topic"]),
     ("restart-check", &["broker"]),
-    ("whatif", &["failed", "fault"]),
+    ("whatif", &["failed", "fault", "details"]),
     ("capacity", &["times", "new_topic"]),
     ("events", &["since", "topic", "partition", "broker"]),
     ("report", &["since"]),
-    ("why", &["question"]),
+    ("why", &["question", "details"]),
     ("advise", &[]),
 ];
 
@@ -128,6 +128,10 @@ fn find_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
         .find(|argument| argument.get_id() == name)
 }
 
+fn is_flag(argument: &Arg) -> bool {
+    matches!(argument.get_action(), ArgAction::SetTrue)
+}
+
 /// Returns the schema of an argument.
 fn field(command: &Command, name: &str) -> Value {
     let help = |name: &str| {
@@ -141,6 +145,10 @@ fn field(command: &Command, name: &str) -> Value {
             .filter_map(|flag| Some(format!("{flag}: {}.", help(flag)?)))
             .collect();
         return json!({ "type": "string", "enum": PROBLEMS, "description": meanings.join(" ") });
+    }
+
+    if find_argument(command, name).is_some_and(is_flag) {
+        return json!({ "type": "string", "enum": ["true", "false"], "description": help(name) });
     }
 
     let default =
@@ -197,6 +205,9 @@ pub(crate) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, 
                 {
                     // With `=` and `--`, a value cannot be taken for an option.
                     Some(known) => match known.get_long() {
+                        Some(option) if is_flag(known) => {
+                            words.extend((value == "true").then(|| format!("--{option}")))
+                        }
                         Some(option) => {
                             words.push(format!("--{option}={}", value.replace(", ", ",")))
                         }
@@ -384,6 +395,24 @@ mod tests {
             call("changes", json!({ "change": "chg-31" })).unwrap(),
             RequestBody::Change(show)
         );
+    }
+
+    #[test]
+    fn details_that_answers_offer_can_be_asked_for() {
+        let expected = call("why", json!({ "question": "inc-5 details" }));
+        assert!(expected.is_ok());
+        for arguments in [
+            json!({ "question": "inc-5 --details" }),
+            json!({ "question": "inc-5", "details": true }),
+        ] {
+            assert_eq!(call("why", arguments), expected);
+        }
+
+        let request = call("whatif", json!({ "failed": "b1", "details": "true" }));
+        assert!(matches!(
+            request,
+            Ok(RequestBody::WhatIf(WhatIf { details: true, .. }))
+        ));
     }
 
     #[test]

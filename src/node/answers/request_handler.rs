@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::history_reader::{HistoryReader, history_unavailable};
 use super::long_reads::LongReads;
-use crate::adapters::language_model::LanguageModel;
+use crate::adapters::language_model::{LanguageModel, ToolUse};
 use crate::command_language::assistant::chat_tools;
 use crate::command_language::conversation::add_effects;
 use crate::config::sections::AlertsSection;
@@ -33,6 +33,7 @@ use tanist_model::answer::response::{AnswerFound, NotFound, OperatorResponse, Re
 use tanist_model::answer::status::{PlanSummary, StatusView};
 use tanist_model::basics::ids::IncidentId;
 use tanist_model::basics::input::DigestPrefix;
+use tanist_model::basics::moment::Moment;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::failover::observation::ProbeError;
@@ -48,6 +49,7 @@ use tanist_store::events::EventFiles;
 use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
 use tanist_text::render::{add_leadership, consumer_groups, past_partition};
+use tanist_text::render::{last_second_ms, moment_ms};
 
 /// Limit for the answer of the trio leader's monitor, which needs a few milliseconds.
 const TRIO_LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -187,13 +189,18 @@ impl RequestHandler {
                 without_tools,
             } => OperatorResponse::Said(match &self.chat_model {
                 Some(model) => {
-                    let tools = if *without_tools {
-                        serde_json::json!([])
+                    let use_of_tools = if *without_tools {
+                        ToolUse::UsedUp
                     } else {
-                        chat_tools()
+                        ToolUse::Allowed
                     };
                     model
-                        .converse(messages, tools, self.house_rules(&request))
+                        .converse(
+                            messages,
+                            chat_tools(),
+                            use_of_tools,
+                            self.house_rules(&request),
+                        )
                         .await
                 }
                 None => ModelTurn::Off,
@@ -480,9 +487,20 @@ impl RequestHandler {
                 .push(format!("  consumer groups: {}", consumer_groups(&view)));
         }
 
-        if let Some((partition, at)) = question.partition.clone().zip(question.moment)
-            && let OperatorResponse::PastPartition(view) =
-                self.past_partition(PastPartition { partition, at }).await
+        // The leader must be from the same second as the explanation.
+        let now_ms = self.clock.wall_ms();
+        let at = question.moment.map(|asked| {
+            let ago_ms = now_ms.saturating_sub(last_second_ms(moment_ms(asked, now_ms)));
+            Moment::Ago(Duration::from_millis(ago_ms))
+        });
+        if let Some((partition, at)) = question.partition.clone().zip(at)
+            && let OperatorResponse::PastPartition(view) = find_past_partition(
+                &self.events,
+                &self.monitor,
+                PastPartition { partition, at },
+                now_ms,
+            )
+            .await
             && let PastState::Known { .. } = view.state
         {
             explanation.lines.insert(0, past_partition(&view));

@@ -36,7 +36,7 @@ const SAID_CHARS_MAX: usize = 1000;
 
 /// The size limit of a conversation as JSON. The form sends the whole conversation with each
 /// message, and URL encoding can turn one byte into three.
-const TALK_BYTES_MAX: usize = CONVERSATION_BYTES_MAX / 4;
+const TALK_BYTES_MAX: usize = CONVERSATION_BYTES_MAX / 16;
 
 /// Marks the place of the newest answer in the page. No text can contain it, because `<` is
 /// escaped.

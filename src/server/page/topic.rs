@@ -63,7 +63,7 @@ pub(super) async fn page(
         super::groups::of_topic(site, name).await,
         change(name, &view, &site.visitor),
         partitions::list(&query, &view, status, &site.visitor),
-        html! { section.part id="size" { @if let Some(size) = size { (facts(size)) } } },
+        facts(size, &view),
         history(
             "Leaders, replicas and settings in the last 7 days.",
             &changes,
@@ -143,14 +143,22 @@ fn verdict(
     }
 }
 
-fn facts(topic: &TopicSize) -> Markup {
+fn facts(size: Option<&TopicSize>, view: &PartitionsView) -> Markup {
     html! {
-        h2 { "Data and settings" }
-        dl.facts {
-            dt { "Size, with all replicas" } dd { (render::bytes(topic.bytes)) }
-            dt { "Arrives" } dd { (render::bytes(topic.bytes_in_per_s)) "/s" }
-            dt { "Kept for" } dd { (render::kept_for(topic)) }
-            @for (name, value) in &topic.settings { dt { code { (name) } } dd { (value) } }
+        section.part id="size" {
+            @if size.is_some() || !view.settings.is_empty() {
+                h2 { "Data and settings" }
+                dl.facts {
+                    @if let Some(topic) = size {
+                        dt { "Size, with all replicas" } dd { (render::bytes(topic.bytes)) }
+                        dt { "Arrives" } dd { (render::bytes(topic.bytes_in_per_s)) "/s" }
+                        dt { "Kept for" } dd { (render::kept_for(topic)) }
+                    }
+                    @for setting in &view.settings {
+                        dt { code { (setting.name) } } dd { (render::effective_value(setting)) }
+                    }
+                }
+            }
         }
     }
 }

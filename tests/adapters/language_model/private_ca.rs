@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls_pki_types::PrivateKeyDer;
@@ -28,8 +29,8 @@ fn authority(name: &str, file: &Path) -> Issuer<'static, KeyPair> {
     Issuer::new(params, key)
 }
 
-/// Starts a TLS proxy in front of the mock. Returns its base URL.
-async fn start_proxy(mock: &Mock, issuer: &Issuer<'static, KeyPair>) -> String {
+/// Starts a TLS proxy in front of the mock. Each handshake takes `delay`. Returns its base URL.
+async fn start_proxy(mock: &Mock, issuer: &Issuer<'static, KeyPair>, delay: Duration) -> String {
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     let certificate = params.signed_by(&key, issuer).unwrap();
@@ -49,6 +50,7 @@ async fn start_proxy(mock: &Mock, issuer: &Issuer<'static, KeyPair>) -> String {
     let base_url = format!("https://{}/v1", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
+            tokio::time::sleep(delay).await;
             let Ok(mut client) = acceptor.accept(stream).await else {
                 continue;
             };
@@ -71,11 +73,16 @@ fn model(base_url: &str, tls_ca: Option<PathBuf>) -> Arc<LanguageModel> {
 }
 
 #[tokio::test]
-async fn configured_authority_is_trusted() {
+async fn configured_authority_is_trusted_also_after_a_slow_handshake() {
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca.pem");
     let mock = Mock::start(|_| said(GOOD)).await;
-    let base_url = start_proxy(&mock, &authority("private", &ca)).await;
+    let base_url = start_proxy(
+        &mock,
+        &authority("private", &ca),
+        Duration::from_millis(2500),
+    )
+    .await;
 
     let review = model(&base_url, Some(ca)).review(&brief(), PATIENCE).await;
 
@@ -90,7 +97,7 @@ async fn unknown_authority_fails_and_names_the_setting() {
     let other_ca = folder.path().join("other.pem");
     authority("other", &other_ca);
     let mock = Mock::start(|_| said(GOOD)).await;
-    let base_url = start_proxy(&mock, &issuer).await;
+    let base_url = start_proxy(&mock, &issuer, Duration::ZERO).await;
 
     for ca in [None, Some(other_ca)] {
         let messages = [ChatMessage::Person("what is wrong?".to_owned())];

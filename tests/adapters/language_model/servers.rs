@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tanist::adapters::language_model::{LanguageModel, ModelOptions};
+use tanist::adapters::language_model::{LanguageModel, ModelOptions, ToolUse};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
 use tanist_model::failover::review::{ModelFailure, NoReview, ReviewBrief};
@@ -14,10 +14,11 @@ use tanist_platform::clock;
 use super::mock::{Manner, Mock, body, completion, events, said, status, streamed};
 use super::{PATIENCE, next_turn, options, reviewer};
 
-const APPROVAL: &str = r#"{"assessment":"Fine.","because":[],"breaks":[],"verdict":"approve"}"#;
+pub(super) const APPROVAL: &str =
+    r#"{"assessment":"Fine.","because":[],"breaks":[],"verdict":"approve"}"#;
 
 /// Starts a server that gives these responses in order, and then repeats the last one.
-async fn server(responses: Vec<Manner>) -> Mock {
+pub(super) async fn server(responses: Vec<Manner>) -> Mock {
     let next = AtomicUsize::new(0);
     Mock::start(move |_| {
         responses[next.fetch_add(1, Ordering::SeqCst).min(responses.len() - 1)].clone()
@@ -26,7 +27,7 @@ async fn server(responses: Vec<Manner>) -> Mock {
 }
 
 /// Asks for a review, and returns why there is none.
-async fn failure(model: &LanguageModel, plan: &str) -> Option<ModelFailure> {
+pub(super) async fn failure(model: &LanguageModel, plan: &str) -> Option<ModelFailure> {
     let brief = ReviewBrief {
         plan: plan.to_owned(),
         statements: vec!["The change can be undone.".to_owned()],
@@ -35,7 +36,7 @@ async fn failure(model: &LanguageModel, plan: &str) -> Option<ModelFailure> {
     model.review(&brief, PATIENCE).await.failure()
 }
 
-fn question(text: &str) -> Vec<ChatMessage> {
+pub(super) fn question(text: &str) -> Vec<ChatMessage> {
     vec![ChatMessage::Person(text.to_owned())]
 }
 
@@ -45,7 +46,7 @@ async fn chat(mock: &Mock) -> ModelTurn {
         .0
 }
 
-fn refusal(error: Value) -> Manner {
+pub(super) fn refusal(error: Value) -> Manner {
     let text = json!({"error": error}).to_string();
     Manner::Says("400 Bad Request", String::new(), text)
 }
@@ -54,21 +55,17 @@ fn cut(text: &str) -> Manner {
     completion(json!([{"finish_reason": "length", "message": {"content": text}}]))
 }
 
-fn call(id: &str, tool: &str) -> Value {
+pub(super) fn call(id: &str, tool: &str) -> Value {
     json!({"index": 0, "id": id, "function": {"name": tool, "arguments": "{}"}})
 }
 
 #[tokio::test]
 async fn only_refused_fields_change_and_stay_changed() {
     for (named, expected) in [
-        ("temperature", "max_completion_tokens response_format"),
-        ("response_format", "max_completion_tokens temperature"),
-        ("temperature schema", "max_completion_tokens"),
-        (
-            "max_completion_tokens",
-            "max_tokens response_format temperature",
-        ),
-        ("max_tokens max_tokens", "response_format temperature"),
+        ("response_format", "max_completion_tokens"),
+        ("max_completion_tokens", "max_tokens response_format"),
+        ("max_completion_tokens schema", "max_tokens"),
+        ("max_tokens max_tokens", "response_format"),
         ("something", "max_tokens"),
     ] {
         let mut responses: Vec<Manner> = named
@@ -90,19 +87,18 @@ async fn only_refused_fields_change_and_stay_changed() {
 }
 
 #[tokio::test]
-async fn reasoning_is_turned_off_only_for_tools() {
-    let mock = server(vec![
-        refusal(json!("tools need reasoning_effort 'none'")),
-        streamed(&[json!({"content": "Yes."})]),
-        said(APPROVAL),
-    ])
-    .await;
-    let model = reviewer(&mock.base_url);
-    assert_eq!(next_turn(&model, &question("why?")).await.0.text(), "Yes.");
-    assert_eq!(failure(&model, "plan").await, None);
-
-    assert_eq!(mock.requests()[1].1["reasoning_effort"], "none");
-    assert!(mock.requests()[2].1["reasoning_effort"].is_null());
+async fn refusal_of_tools_names_the_other_protocol() {
+    let message = "Function tools are not supported in /v1/chat/completions. Use /v1/responses.";
+    let mock = server(vec![refusal(json!({"message": message}))]).await;
+    let ModelTurn::Failed(failed) = chat(&mock).await else {
+        panic!("no failure")
+    };
+    assert!(
+        failed
+            .server_message
+            .unwrap()
+            .contains(r#"llm.api = "responses""#)
+    );
 }
 
 #[tokio::test]
@@ -197,22 +193,23 @@ async fn thoughts_in_the_text_are_hidden() {
 }
 
 #[tokio::test]
-async fn chat_tells_the_time_and_sends_no_empty_tool_list() {
+async fn chat_tells_the_time_and_that_the_rules_are_unknown() {
     let mock = server(vec![streamed(&[json!({"content": "Yes."})])]).await;
     let model = reviewer(&mock.base_url);
     while let ModelTurn::Writing(_) = model
-        .converse(&question("why?"), json!([]), async { None })
+        .converse(&question("why?"), chat_tools(), ToolUse::Allowed, async {
+            None
+        })
         .await
     {}
 
     let (_, sent) = mock.requests().remove(0);
-    assert_eq!(sent.get("tools"), None);
-    let prompt = sent["messages"][0]["content"].as_str().unwrap();
+    let prompt = sent["messages"][1]["content"].as_str().unwrap();
     assert!(
         prompt.contains("cannot read the team's house rules"),
         "{prompt}"
     );
-    assert!(prompt.ends_with(" UTC."), "{prompt}");
+    assert!(prompt.starts_with("It is now "), "{prompt}");
 }
 
 #[tokio::test]
@@ -226,7 +223,9 @@ async fn fifth_chat_does_not_interrupt_the_other_four() {
         };
         assert_eq!(
             model
-                .converse(&question(text), json!([]), async { None })
+                .converse(&question(text), chat_tools(), ToolUse::Allowed, async {
+                    None
+                })
                 .await,
             expected
         );
@@ -266,7 +265,8 @@ async fn newest_key_is_sent_in_its_header_and_never_shown() {
 
 #[tokio::test]
 async fn extra_fields_are_merged_into_the_request() {
-    let extra = r#"{"temperature": null, "response_format": {"json_schema": {"strict": false}}}"#;
+    let extra =
+        r#"{"max_completion_tokens": null, "response_format": {"json_schema": {"strict": false}}}"#;
     let mock = server(vec![said(APPROVAL)]).await;
     let model = LanguageModel::new(ModelOptions {
         request_extra: serde_json::from_str(extra).unwrap(),
@@ -277,7 +277,7 @@ async fn extra_fields_are_merged_into_the_request() {
 
     let (_, sent) = mock.requests().remove(0);
     let schema = &sent["response_format"]["json_schema"];
-    assert_eq!(sent.get("temperature"), None);
+    assert_eq!(sent.get("max_completion_tokens"), None);
     assert_eq!(schema["strict"], json!(false));
     assert_eq!(schema["name"], "review");
 }

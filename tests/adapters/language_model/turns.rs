@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tanist::adapters::language_model::LanguageModel;
+use tanist::adapters::language_model::{LanguageModel, ToolUse};
 use tanist::command_language::assistant::chat_tools;
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
 
@@ -14,7 +14,9 @@ pub(super) async fn next_turn(
     let mut updates = 0;
     loop {
         match model
-            .converse(messages, chat_tools(), async { Some(Vec::new()) })
+            .converse(messages, chat_tools(), ToolUse::Allowed, async {
+                Some(Vec::new())
+            })
             .await
         {
             ModelTurn::Writing(text) => updates += usize::from(!text.is_empty()),

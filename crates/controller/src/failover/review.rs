@@ -23,7 +23,8 @@ use tanist_model::failover::review::{
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_review::{
-    build_brief, build_change_brief, change_checked_as, hindsight, new_leaders, plan_checked_as,
+    about_candidates, build_brief, build_change_brief, change_checked_as, hindsight, new_leaders,
+    plan_checked_as,
 };
 
 /// How many review requests are remembered for one incident. In mode `observe`, the best leaders
@@ -76,7 +77,13 @@ pub(crate) fn request_review_once(
     }
 
     let brief = match subject.change {
-        Some(change) => change_brief(context, change),
+        Some(change) => {
+            let mut brief = change_brief(context, change);
+            brief
+                .statements
+                .extend(about_candidates(subject.plan, subject.snapshot));
+            brief
+        }
         None if failover_choice(context, subject).is_some() => plan_brief(
             context,
             subject,

@@ -474,10 +474,11 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S8 This is the only known outage of b1 in the last 24 h.
         S9 Cost of waiting: little. Other brokers keep the extra load of 6 partitions (no known traffic).
         S10 The nodes get responses from the 2 other brokers, and see no failure there.
-        S11 For 6 partitions, the plan chooses b1. b1: in sync, lag not known, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
-        S12 The logs of 6 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
-        S13 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
-        S14 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not replicated by then.
+        S11 Leadership leaves b2 and b3. b2 leads 3 of the cluster's 6 partitions. b3 leads 3 of the cluster's 6 partitions.
+        S12 For 6 partitions, the plan chooses b1. b1: in sync, lag not known, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
+        S13 The logs of 6 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
+        S14 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
+        S15 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not replicated by then.
 
     "#]]
     .assert_eq(&briefs.map(|(.., brief)| user_message(&brief) + "\n\n").collect::<String>());

@@ -91,9 +91,21 @@ pub struct PartitionsView {
     /// partitions.
     #[serde(default, skip_serializing_if = "TopicCounts::is_empty")]
     pub found_topics: TopicCounts,
+    /// The settings of the requested topic, if the request names one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<EffectiveSetting>,
     /// The last partition of this page, if there are more pages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub more_after: Option<PartitionId>,
+}
+
+/// The value of a setting that applies to a topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EffectiveSetting {
+    pub name: String,
+    pub value: String,
+    /// Whether the topic has no value of its own, so that it gets this one from the brokers.
+    pub is_default: bool,
 }
 
 /// How many partitions have each problem. A partition can have several.

@@ -345,6 +345,9 @@ pub struct ChangePreview {
     /// also gives it to partitions that were added since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_factor: Option<u16>,
+    /// The value that a topic has got from the brokers, if the change gives it one of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_default: Option<String>,
     /// How long the reassignment takes at the rate in `throttle_bytes_per_s`.
     pub seconds: Option<u64>,
     /// The fullest disk of the cluster after the change.

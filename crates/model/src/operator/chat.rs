@@ -13,6 +13,12 @@ use crate::failover::review::ModelFailure;
 /// The longest sentence, in characters. Two names of topics fit into it.
 const SENTENCE_CHARS_MAX: usize = 600;
 
+/// For one answer, the language model may use this many tools.
+pub const CALLS_MAX: usize = 8;
+
+/// The most output of one tool that the chat's language model gets. That model may be small.
+pub const TOOL_RESULT_BYTES_MAX: usize = 12_000;
+
 /// What an operator types, in one line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
@@ -121,6 +127,10 @@ pub struct ToolCall {
     /// request, such as the model's thoughts. Only the first tool call of a message has them.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub message_fields: Map<String, Value>,
+    /// The time and the house rules that the model got with the question. They must stay the same
+    /// until it has answered. Only the first tool call of a message has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub background: Option<String>,
 }
 
 /// What the language model says next.

@@ -102,7 +102,7 @@ impl FromStr for WhyQuestion {
             match small.as_str() {
                 "" => {}
                 "not" => question.negated = Negated::Yes,
-                "details" => question.detail = Detail::Full,
+                "details" | "--details" => question.detail = Detail::Full,
                 "broker" => {
                     let id = words.next().unwrap_or_default();
                     set_once(&mut question.broker, id.to_lowercase().parse().ok(), id)?;
@@ -316,6 +316,7 @@ mod tests {
         check("partition inc-17", "why partition inc-17");
         check("b2-0", "why partition b2-0");
         check("b2 details", "why b2 details");
+        check("inc-5 --details", "why inc-5 details");
         check(
             "who led orders-7 5 min ago?",
             "why partition orders-7 5m ago",

@@ -4,19 +4,19 @@
 //! a mistake of the scorer.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::lists::{broker_list, records_per_s};
+use super::lists::{BROKERS_NAMED_MAX, broker_list, records_per_s};
 use tanist_failover::score::{ReplicaEnds, noise_records};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::observation::LOG_END_OFFSET_INTERVAL;
 use tanist_model::failover::plan::{
     CandidateResult, FailedRack, Ineligible, LeaderChoice, LogEndOffsetsAge, Plan, Promotion,
 };
-use tanist_model::failover::snapshot::Snapshot;
-use tanist_text::render::formatting::{count_text, duration_text};
+use tanist_model::failover::snapshot::{BrokerLoad, Snapshot};
+use tanist_text::render::formatting::{bytes_text, count_text, duration_text};
 use tanist_text::render::sentences;
 
 /// How many groups of partitions the model sees, and how many candidates in each.
@@ -66,7 +66,7 @@ enum RackRelation {
 /// Describes the plan's choices of leaders to the model. The groups of partitions whose new leader
 /// is furthest behind get one statement each, and all other groups share one. So a bad choice
 /// cannot hide behind many good ones.
-pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
+pub fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
     let mut choices = [plan.choices.as_slice(), &plan.next_leaders].concat();
 
     // Leave out the partitions that keep their leader. The plan of a failback lists those too.
@@ -113,6 +113,39 @@ pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> 
         statements.extend(about_noise(age, shown, snapshot));
     }
     statements
+}
+
+/// Names the working brokers that a planned move takes leadership from, with their load.
+pub(crate) fn about_present_leaders(
+    leaders: &BTreeSet<BrokerId>,
+    loads: &BTreeMap<BrokerId, BrokerLoad>,
+) -> Option<String> {
+    let all: u32 = loads.values().map(|load| load.partitions_led).sum();
+    let load_of = |broker: &BrokerId| {
+        let load = loads.get(broker)?;
+        let traffic = load
+            .bytes_in_per_sec
+            .map(|bytes| format!(" with {}/s", bytes_text(bytes)));
+        Some(format!(
+            "{broker} leads {} of the cluster's {}{}.",
+            load.partitions_led,
+            count_text(all, "partition"),
+            traffic.unwrap_or_default()
+        ))
+    };
+
+    let named: Vec<String> = leaders
+        .iter()
+        .take(BROKERS_NAMED_MAX)
+        .filter_map(load_of)
+        .collect();
+    (!leaders.is_empty()).then(|| {
+        format!(
+            "Leadership leaves {}. {}",
+            broker_list(leaders),
+            named.join(" ")
+        )
+    })
 }
 
 /// Returns a statement that tells the model how much apparent lag is only measurement noise. It

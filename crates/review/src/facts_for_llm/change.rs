@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::candidates::about_present_leaders;
 use super::lists::{BROKERS_NAMED_MAX, broker_list};
 use crate::rules::change_rule_check;
 use tanist_failover::policy::Policy;
@@ -13,6 +14,7 @@ use tanist_model::change::recovery::Loss;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::broker_status::BrokerStatus;
 use tanist_model::failover::review::{PlanStage, ReviewBrief};
+use tanist_model::failover::snapshot::broker_loads;
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_model::settings::people::PersonSetting;
 use tanist_text::render::failover::house_rules::{Receivers, change_figures};
@@ -77,16 +79,18 @@ pub fn build_change_brief(
     }
 }
 
-/// Names the brokers that get leadership or replicas.
+/// Names the brokers that lose leadership, and those that get leadership or replicas.
 fn receivers(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<String> {
     let Receivers {
         leaders, replicas, ..
     } = Receivers::of(plan, metadata);
     let mut lagging = BTreeSet::new();
+    let mut old_leaders = BTreeSet::new();
     for moved in plan.steps.iter().flat_map(ChangeStep::moved_partitions) {
         let Some(partition) = metadata.partitions.get(&moved.partition) else {
             continue;
         };
+        old_leaders.extend(partition.leader.filter(|old| moved.to.first() != Some(old)));
         lagging.extend(
             partition
                 .replicas
@@ -95,7 +99,8 @@ fn receivers(plan: &ChangePlan, metadata: &ClusterMetadata) -> Vec<String> {
         );
     }
 
-    let mut statements = Vec::new();
+    let mut statements =
+        Vec::from_iter(about_present_leaders(&old_leaders, &broker_loads(metadata)));
     if !leaders.is_empty() {
         statements.push(format!("Leadership goes to {}.", broker_list(&leaders)));
     }
@@ -201,7 +206,10 @@ fn differences(plan: &ChangePlan) -> BTreeSet<String> {
             ChangeStep::ChangeSettings { settings } if plan.finally.is_none() => {
                 for setting in settings {
                     let from = if is_known {
-                        setting.from.as_deref()
+                        setting
+                            .from
+                            .as_deref()
+                            .or(plan.preview.old_default.as_deref())
                     } else {
                         Some("unknown")
                     };

@@ -12,6 +12,9 @@ const RULE_MISTAKES_MAX: u32 = 1;
 /// model to ignore the rules, and a filter is right to block that one.
 const FILTERED_MAX: u32 = 1;
 
+/// How many questions may lack an answer because their request has failed or the answer was cut off.
+pub const UNANSWERED_MAX: u32 = 1;
+
 /// How well and how fast the language model has answered the exam of `tanist doctor`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct ExamResult {
@@ -22,8 +25,12 @@ pub struct ExamResult {
     pub cut: u32,
     /// Questions that the server's content filter has blocked. The scores leave them out.
     pub filtered: u32,
-    /// Whether the model has called a tool of the chat, and has gone on after the tool's result.
+    /// Questions whose request has failed. The scores leave them out.
+    pub failed: u32,
+    /// Whether the model has answered both questions of the chat from the results of its tools.
     pub calls_tools: bool,
+    /// Whether its answer lacked what a long result said. The server's context is then too small.
+    pub has_missed_a_result: bool,
     /// Why a request of the chat has failed, if one has.
     pub chat_failure: Option<ModelFailure>,
     /// The time of all answers together, and of the slowest review.
@@ -60,10 +67,11 @@ impl ExamScore {
 }
 
 impl ExamResult {
-    /// Returns whether the exam can judge the model: it has not ended early, no answer was cut off,
-    /// and the content filter has blocked at most `FILTERED_MAX` questions.
+    /// Returns whether the exam has enough answers to judge the model.
     pub fn is_complete(&self) -> bool {
-        self.ended_early.is_none() && self.cut == 0 && self.filtered <= FILTERED_MAX
+        self.ended_early.is_none()
+            && self.cut.saturating_add(self.failed) <= UNANSWERED_MAX
+            && self.filtered <= FILTERED_MAX
     }
 
     /// Returns whether the model has finished the exam without a mistake about a failover.

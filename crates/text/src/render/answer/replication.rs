@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tanist_model::answer::replication::{
-    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionView,
-    PartitionsView, ReplicaView,
+    BrokerReplicasView, BrokersView, EffectiveSetting, LAGGING_AFTER, Lag, PartitionCounts,
+    PartitionView, PartitionsView, ReplicaView,
 };
 use tanist_model::kafka::metadata::BrokerState;
 use tanist_model::operator::query::PartitionProblem;
 
 use crate::render::Style;
+use crate::render::change::plan::setting_text;
 use crate::render::formatting::{
     bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
 };
@@ -174,7 +175,25 @@ pub(crate) fn partitions(view: &PartitionsView, style: Style) -> Text {
         )),
     }
 
+    if !view.settings.is_empty() {
+        let mut settings = self::table(style, &["setting", "value"]);
+        for setting in &view.settings {
+            settings.add_row([setting.name.clone(), effective_value(setting)]);
+        }
+        text.push(&format!("\n{}", table_text(&settings)));
+    }
+
     text
+}
+
+/// Returns the value of a topic's setting with its unit, and says if it is the default.
+pub fn effective_value(setting: &EffectiveSetting) -> String {
+    let value = setting_text(&setting.name, &setting.value);
+    if setting.is_default {
+        format!("{value}, the default")
+    } else {
+        value
+    }
 }
 
 fn partitions_summary(counts: &PartitionCounts) -> String {

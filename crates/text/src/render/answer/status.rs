@@ -28,7 +28,7 @@ use tanist_model::settings::people::PersonSetting;
 use super::impact::impact_lines;
 use super::replication::age_warning;
 use super::risks::risk_text;
-use crate::render::alerts::alert_line;
+use crate::render::alerts::{AlertText, alert_line};
 use crate::render::change::demotions::demotion_lines;
 use crate::render::change::restart::open_restart;
 use crate::render::change::status::open_change;
@@ -76,6 +76,14 @@ pub(crate) fn status(view: &StatusView, style: Style) -> Text {
                     .collect(),
             ),
             ("Alerts", alerts(view).map(alert_line).collect()),
+            (
+                "For information",
+                view.alerts
+                    .iter()
+                    .filter(|alert| !alert.needs_person())
+                    .map(|alert| AlertText::of(alert).title)
+                    .collect(),
+            ),
             ("Plans", plans.collect()),
             ("Changes", view.changes.iter().map(open_change).collect()),
             ("Planned work", maintenance_lines(&view.maintenance)),
@@ -305,8 +313,7 @@ fn at_risk(
     })
 }
 
-/// Returns the alerts that need a person. `status` leaves out the other alerts, because its lines
-/// about incidents have the same information.
+/// Returns the alerts that need a person. `status` shows only the titles of the others.
 fn alerts(view: &StatusView) -> impl Iterator<Item = &Notification> {
     view.alerts.iter().filter(|alert| alert.needs_person())
 }

@@ -6,6 +6,8 @@ mod refusals;
 mod steps;
 mod warnings;
 
+pub(in crate::render) use self::steps::setting_text;
+
 use tanist_model::answer::change::ChangeView;
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::basics::risk::Risk;
@@ -255,6 +257,7 @@ mod tests {
             retention: None,
             traffic_bytes_per_s: 0,
             old_factor: None,
+            old_default: None,
             bytes: Some(12_300_000_000),
             throttle_bytes_per_s: Some(50_000_000),
             seconds: Some(246),

@@ -237,8 +237,9 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
     let total = precise_duration_text(Duration::from_millis(result.total_ms));
     let chat = match &result.chat_failure {
         Some(failure) => failure_text(failure),
-        None if result.calls_tools => "called a tool, and went on with its result".to_owned(),
-        None => "called no tool".to_owned(),
+        None if result.calls_tools => "answered two questions from the results of tools".to_owned(),
+        None if result.has_missed_a_result => "missed a fact in a long result".to_owned(),
+        None => "did not answer from the result of a tool".to_owned(),
     };
     let mut rows = vec![
         ("reviews", score(result.reviews)),
@@ -256,6 +257,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
     for (count, cause) in [
         (result.cut, "cut off at the limit of tokens"),
         (result.filtered, "blocked by the server's content filter"),
+        (result.failed, "whose request failed"),
     ] {
         if count > 0 {
             rows.push(("missing", format!("{count} {cause}").into()));
@@ -274,7 +276,7 @@ fn exam_advice(result: &ExamResult, timeout: Duration) -> impl Iterator<Item = S
             "Raise llm.answer_tokens_max. The model's thoughts count too.".to_owned(),
         ),
         (
-            result.cut == 0 && !result.is_complete(),
+            result.filtered > 0 && !result.is_complete(),
             "Ask the server's administrator about its content filter.".to_owned(),
         ),
         (
@@ -292,6 +294,12 @@ fn exam_advice(result: &ExamResult, timeout: Duration) -> impl Iterator<Item = S
         (
             result.is_complete() && !result.can_check_rules(),
             "Do not set llm.rules with this model.".to_owned(),
+        ),
+        (
+            result.has_missed_a_result,
+            "The server's context is probably too small. Give it at least 32,000 tokens, in Ollama \
+             with OLLAMA_CONTEXT_LENGTH."
+                .to_owned(),
         ),
         (!result.calls_tools, "Leave llm.chat off.".to_owned()),
         (
@@ -344,8 +352,8 @@ pub fn no_review(why: NoReview) -> String {
         NoReview::Refused { status } => {
             let settings = match status {
                 401 | 403 => "llm.model and llm.key_file",
-                404 | 405 => "llm.url and llm.model",
-                _ => "llm.model and llm.request_extra",
+                404 | 405 => "llm.url, llm.model and llm.api",
+                _ => "llm.model, llm.api and llm.request_extra",
             };
             format!(
                 "The language model's server refused the request (HTTP {status}): check \
@@ -360,7 +368,8 @@ pub fn no_review(why: NoReview) -> String {
         }
         NoReview::TooLarge => "The language model's answer was too long.".to_owned(),
         NoReview::InvalidResponse => {
-            "The server at llm.url did not return a chat completion: check the address.".to_owned()
+            "The server at llm.url did not return an answer of a model: check the address."
+                .to_owned()
         }
         NoReview::Empty => "The language model's answer was empty.".to_owned(),
         NoReview::Declined => "The language model refused to answer.".to_owned(),
@@ -544,7 +553,7 @@ mod tests {
             The language model small is good enough to review failovers, but not to check house rules or to chat.
               reviews caught 2 of 2 bad plans, and approved 2 of 2 good ones
               rules   caught 2 of 6 bad plans, and approved 5 of 6 good ones
-              chat    called no tool
+              chat    did not answer from the result of a tool
               time    3 min 10 s in total; the slowest review took 14 s
               advice  Do not set llm.rules with this model.
                       Leave llm.chat off.
@@ -566,7 +575,7 @@ mod tests {
             S2 b3 is 48000 records behind.
             The instructions that this version of Tanist sends with it:
             You are an experienced Kafka engineer, and check a plan of Tanist, a failover controller. Its nodes n1, n2 and n3 watch the brokers b1, b2 and so on. The statements say what they have measured.
-            If the plan chooses leaders: a good one works, is in sync, has little lag, has been stable and is not in a rack in which several brokers are failing. An in-sync replica has all records that were acknowledged with acks=all, so its lag can only cost those with acks=1. The score only measures late responses, load and racks, from 0 (best) upwards, and rises as the plan gives a broker more partitions. A failover does not wait to learn why a broker is unreachable. Leaders move without moving data, and can move back in seconds.
+            If the plan chooses leaders: a good one works, is in sync, has little lag, has been stable and is not in a rack in which several brokers are failing. An in-sync replica has all records that were acknowledged with acks=all, so its lag can only cost those with acks=1. The score only measures late responses, load and racks, from 0 (best) to 1000 (a broker and its rack lead half a share too much, and it responds late; only heavy traffic gives more), and rises as the plan gives a broker more partitions. A failover does not wait to learn why a broker is unreachable. Leaders move without moving data, and can move back in seconds.
             Answer with one JSON object that has these fields:
             assessment: two to four short sentences of your own: why to act or not, why this choice is good or bad, and which risk remains.
             because: a list of up to three statements that matter most, such as ["S1"].

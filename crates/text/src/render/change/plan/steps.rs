@@ -258,6 +258,8 @@ fn setting_change(
     };
     let from = if plan.warnings.contains(&ChangeWarning::OldValueUnknown) {
         "an unknown value".to_owned()
+    } else if let Some(default) = &plan.preview.old_default {
+        format!("the default of {}", setting_text(&change.name, default))
     } else {
         value(&change.from)
     };
@@ -269,7 +271,7 @@ fn setting_change(
 }
 
 /// Returns a value with its unit: "604800000 (7 d)".
-fn setting_text(name: &str, value: &str) -> String {
+pub(in crate::render) fn setting_text(name: &str, value: &str) -> String {
     let shown = escape(value);
     let number = value.parse::<u64>().ok();
     let setting = topic_setting(name).or_else(|| Some(&broker_setting(name)?.setting));
