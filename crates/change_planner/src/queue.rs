@@ -65,10 +65,11 @@ pub fn plan_after(
         return planned;
     }
 
-    let holds_only_afterwards = || plan_for(readings) != planned;
-    let with_same_request = queued.iter().find(|plan| plan.request == *request);
-    let reaches_goal =
-        with_same_request.or_else(|| queued.last().filter(|_| holds_only_afterwards()));
+    let mut reaches_goal = queued.iter().find(|plan| plan.request == *request);
+    // The goal does not hold now, so it takes the queued plans to reach it.
+    if reaches_goal.is_none() && !queued.is_empty() && plan_for(readings) != planned {
+        reaches_goal = queued.last();
+    }
     let id = reaches_goal.and_then(|own| past.iter().find(|(_, plan)| Arc::ptr_eq(plan, own)));
     match id {
         Some((change, _)) => Err(ChangeRefusal::NotEnded { change: *change }),

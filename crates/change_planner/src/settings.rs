@@ -124,9 +124,10 @@ impl Planner<'_> {
         };
 
         let forecast = self.retention_forecast(id, name, change.to.as_deref());
-        let old_default = self
-            .effective_value(id, name)
-            .filter(|_| change.from.is_none());
+        let old_default = match change.from {
+            Some(_) => None,
+            None => self.effective_value(id, name),
+        };
         let mut plan = self.change_settings(vec![change], warnings);
         plan.preview.old_default = old_default;
         if let Some((retention, disk, warning)) = forecast {

@@ -24,8 +24,11 @@ pub fn seconds_left(change: &Change, readings: &Readings) -> Option<u64> {
                 .get(&partition.leader?)?
                 .replica_bytes(id)?;
             // A disk can still show a replica that an earlier change has removed.
-            let has_begun = partition.replicas.contains(&broker);
-            let target = readings.log_dirs.get(&broker).filter(|_| has_begun);
+            let target = if partition.replicas.contains(&broker) {
+                readings.log_dirs.get(&broker)
+            } else {
+                None
+            };
             let copied = target.and_then(|dirs| dirs.replica_bytes(id)).unwrap_or(0);
             missing_bytes = missing_bytes.saturating_add(bytes.saturating_sub(copied));
 

@@ -209,7 +209,10 @@ async fn chat_tells_the_time_and_that_the_rules_are_unknown() {
         prompt.contains("cannot read the team's house rules"),
         "{prompt}"
     );
-    assert!(prompt.starts_with("It is now "), "{prompt}");
+    assert!(
+        prompt.starts_with("It is now ") && prompt.contains(" UTC.\n"),
+        "{prompt}"
+    );
 }
 
 #[tokio::test]

@@ -153,8 +153,8 @@ fn was_approved(change: &Change) -> bool {
     change.approvals_needed == 0 || change.approved_at.is_some()
 }
 
-/// Describes running changes that cannot go on. They block the queue, and Tanist starts some of
-/// them by itself, such as the failback after a maintenance. So nobody would notice without an alert.
+/// Describes running changes that cannot go on. They block the queue, and may have no person who
+/// watches them: Tanist requests some by itself, such as the failback after a maintenance.
 pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     let Situation {
         snapshot,
