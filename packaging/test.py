@@ -205,6 +205,9 @@ def check_chart(work: Path) -> None:
     strimzi = ["--values", PACKAGING / "chart/values-strimzi.yaml"]
     variables = ["--set=env[0].name=TANIST_LOG,env[0].value=debug,envFrom[0].secretRef.name=more"]
     check_pod(run(helm, "template", "release", chart, *options, *strimzi, *variables))
+    secured = ["--set=http.tls=true,serviceMonitor.tlsConfig.serverName=a.example", '--set=settings=alerts.cluster = "eu"']
+    monitor = run(helm, "template", "release", chart, *options, *everything, *secured)
+    assert "serverName: a.example" in monitor and 'replacement: "eu"' in monitor, monitor
     for more in ([], strimzi + variables, zones, everything):
         manifests = work / "manifests.yaml"
         manifests.write_text(run(helm, "template", "release", chart, *options, *more))

@@ -84,6 +84,10 @@ priorityClassName: ""
 serviceMonitor:
   enabled: false
   labels: {}
+  cluster: ""        # the label "cluster" of the metrics; by default, alerts.cluster in `settings`
+  # Needed with http.tls, because Prometheus connects to the addresses of the pods. For example:
+  #   { serverName: tanist.example.com, ca: { secret: { name: tanist-api, key: ca.crt } } }
+  tlsConfig: {}
 prometheusRule:
   enabled: false
   labels: {}

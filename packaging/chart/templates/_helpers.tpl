@@ -16,3 +16,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "tanist.serviceAccount" -}}
 {{- .Values.serviceAccount.name | default (ternary (include "tanist.name" .) "default" .Values.serviceAccount.create) -}}
 {{- end }}
+
+{{- define "tanist.cluster" -}}
+{{- $line := regexFind `(?m)^\s*(alerts\.|alerts\s*=\s*\{.*\b)?cluster\s*=\s*["'][^"']*` .Values.settings -}}
+{{- .Values.serviceMonitor.cluster | default (regexSplit `["']` $line -1 | last) | default "kafka" -}}
+{{- end }}

@@ -11,6 +11,14 @@ spec:
   endpoints:
     - port: http
       scheme: {{ ternary "https" "http" .Values.http.tls }}
+      {{- if .Values.http.tls }}
+      {{- $_ := required "With http.tls, set serviceMonitor.tlsConfig.serverName to a name in the certificate api.tls.cert" .Values.serviceMonitor.tlsConfig.serverName }}
+      tlsConfig: {{- toYaml .Values.serviceMonitor.tlsConfig | nindent 8 }}
+      {{- end }}
+      # Tanist's silences and the inhibitions need this label.
+      relabelings:
+        - targetLabel: cluster
+          replacement: {{ include "tanist.cluster" . | quote }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 ---
