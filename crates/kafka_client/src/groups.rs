@@ -173,8 +173,23 @@ impl GroupReader {
         let points = questions
             .into_iter()
             .map(|(id, wall_ms)| (id, LogPoint::Time { wall_ms }));
-        self.look_up(&PartitionNames::of(metadata), points.collect())
-            .await
+        let connected = self
+            .links
+            .iter()
+            .filter(|(_, link)| link.connection.is_some());
+        let connected: BTreeSet<BrokerId> = connected.map(|(broker, _)| *broker).collect();
+        let responses = self
+            .look_up(&PartitionNames::of(metadata), points.collect())
+            .await;
+
+        // A broker goes on with a lookup that has timed out, for example in tiered storage. Count
+        // that as its work, which delays the next reading.
+        for (broker, link) in &mut self.links {
+            if link.connection.is_none() && connected.contains(broker) {
+                link.busy = link.busy.saturating_add(TIMEOUT);
+            }
+        }
+        responses
     }
 
     /// Returns the cost since [`Self::read`] last began.

@@ -30,9 +30,7 @@ use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, OngoingRea
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::kafka::timeouts;
 use tanist_model::settings::broker::{AUTHORIZER, BROKER_SETTINGS};
-use tanist_model::settings::topic::{
-    LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS,
-};
+use tanist_model::settings::topic::{MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS};
 use tanist_platform::clock;
 
 /// Number of partitions in one request, which then has about 400 kB.
@@ -44,21 +42,8 @@ const PARTITIONS_PER_PRODUCERS_REQUEST: usize = 100;
 
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// The settings of topics that decide how safe records are and how long they stay, and those that
-/// slow down replication.
-const MONITORED_SETTINGS: [&str; 11] = [
-    MIN_ISR,
-    "unclean.leader.election.enable",
-    "cleanup.policy",
-    "retention.ms",
-    "retention.bytes",
-    REMOTE_STORAGE,
-    LOCAL_RETENTION_MS,
-    LOCAL_RETENTION_BYTES,
-    "max.message.bytes",
-    THROTTLED_REPLICAS[0],
-    THROTTLED_REPLICAS[1],
-];
+/// The settings of topics that Tanist reads besides those that people can change with it.
+const OTHER_SETTINGS: [&str; 3] = [REMOTE_STORAGE, THROTTLED_REPLICAS[0], THROTTLED_REPLICAS[1]];
 
 /// The addresses and names that earlier replies have shown.
 #[derive(Debug)]
@@ -103,6 +88,11 @@ impl Directory {
     fn is_listed(&self, topic: &str) -> bool {
         let id = self.topics.ids.get(topic);
         id.is_some_and(|id| self.listed.contains(id))
+    }
+
+    /// Only the log directories show that no topic is hidden.
+    fn may_have_hidden_topics(&self) -> bool {
+        self.hidden.is_empty() || self.hidden.values().any(|topics| !topics.is_empty())
     }
 
     fn was_hidden(&self, topic: &str, broker: BrokerId) -> bool {
@@ -556,8 +546,24 @@ impl Exchange {
             let filter = named.map_or(TopicFilter::All, TopicFilter::Named);
             return Ok(open.metadata(filter, self.within).await?.body.topics);
         }
-        let Some(named) = named else {
-            return Ok(open.eligibility(&[], self.within).await?.body);
+
+        let visible;
+        let named = match named {
+            Some(named) => named,
+            None if !lock(&self.directory).may_have_hidden_topics() => {
+                return Ok(open.eligibility(&[], self.within).await?.body);
+            }
+            // For a request about all topics, brokers log a denial for each hidden one. They log
+            // none for `Metadata`, so spend that request on the names.
+            None => {
+                let listed = open
+                    .metadata(TopicFilter::All, self.within)
+                    .await?
+                    .body
+                    .topics;
+                visible = Vec::from_iter(listed.into_iter().map(|topic| topic.name));
+                &visible
+            }
         };
 
         // The request for each page repeats all names, so a long list is split.
@@ -609,10 +615,7 @@ impl Exchange {
         let mut read = TopicSettings::default();
         let changeable: BTreeSet<&str> =
             TOPIC_SETTINGS.iter().map(|setting| setting.name).collect();
-        let wanted: Vec<&str> = changeable
-            .union(&MONITORED_SETTINGS.into())
-            .copied()
-            .collect();
+        let wanted: Vec<&str> = changeable.union(&OTHER_SETTINGS.into()).copied().collect();
         let topics: Vec<_> = topics
             .iter()
             .filter_map(|id| names.name(*id).ok())
@@ -646,12 +649,8 @@ impl Exchange {
                     own.insert(setting.name.clone(), value.clone());
                 }
 
-                if MONITORED_SETTINGS.contains(&setting.name.as_str()) {
-                    read.effective
-                        .entry(*id)
-                        .or_default()
-                        .insert(setting.name, value);
-                }
+                let effective = read.effective.entry(*id).or_default();
+                effective.insert(setting.name, value);
             }
         }
 

@@ -37,6 +37,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::TopicSettings;
 use tanist_model::kafka::metadata::{ClusterMetadata, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tanist_model::settings::broker::AUTHORIZER;
+use tanist_observe::disk_growth::is_tiered;
 use unread::{Transactions, UnreadEvidence};
 
 /// The longest time between two readings of the groups. After a longer time, or if the clock jumps
@@ -46,6 +47,10 @@ const GAP_MAX: Duration = Duration::from_mins(10);
 /// One reading looks up the age of old unread records in at most this many partitions. For such a
 /// lookup, the broker may have to read from its disk.
 const SEARCHES_MAX: usize = 500;
+
+/// At most this many of those partitions have the same leader and may use tiered storage. Each such
+/// lookup takes one of the broker's ten threads for remote reads, which consumers need too.
+const TIERED_SEARCHES_MAX: usize = 2;
 
 /// A partition or a group is regarded as missing once this many readings in a row have lacked it. A
 /// single reading can lack one while leaders or coordinators move.
@@ -148,6 +153,10 @@ impl DescribedGroup {
 }
 
 impl GroupContext {
+    fn may_be_tiered(&self, topic: TopicId) -> bool {
+        self.topic_settings.get(&topic).is_none_or(is_tiered)
+    }
+
     fn transactions(&self) -> Transactions {
         // A missing `__transaction_state` proves that transactions are unused only if Tanist can
         // see `__consumer_offsets`. Kafka hides both topics from users that may not describe them.
@@ -193,9 +202,14 @@ pub struct GroupMonitor {
     /// The partitions for which Kafka has responded to a lookup, but the age of the oldest unread
     /// record is still unknown. Tanist does not begin a second search for that age.
     already_searched: BTreeSet<PartitionId>,
+    /// When the last search began in each partition that may use tiered storage.
+    tiered_asked_at: BTreeMap<PartitionId, Timestamp>,
     pings: Pings,
     transactions: Transactions,
 }
+
+/// An unread offset of unknown age, after the number of records that wait behind it.
+type Search = (Reverse<u64>, PartitionId, Offset);
 
 #[derive(Debug, Default)]
 struct Group {
@@ -252,7 +266,7 @@ impl GroupMonitor {
             }
         }
 
-        let mut unknown = Vec::new();
+        let mut unknown: Vec<Search> = Vec::new();
         for (id, (oldest, range)) in slowest {
             let log = self.logs.entry(id).or_default();
             log.note(now, range.end);
@@ -265,12 +279,39 @@ impl GroupMonitor {
         }
 
         unknown.sort_unstable();
+        self.limit_tiered(&mut unknown, context);
         self.searches = unknown
             .into_iter()
             .take(SEARCHES_MAX)
             .map(|(_, id, offset)| (id, offset))
             .collect();
         self.questions()
+    }
+
+    /// Keeps only a few searches for each leader that may read from tiered storage, and none beside
+    /// other searches, because a slow one would let the whole request time out.
+    fn limit_tiered(&mut self, searches: &mut Vec<Search>, context: &GroupContext) {
+        let leader = |id: &PartitionId| context.metadata.partitions.get(id)?.leader;
+        let mut tiered: Vec<Search> = searches
+            .extract_if(.., |(_, id, _)| context.may_be_tiered(id.topic))
+            .collect();
+        let mut places_taken: BTreeMap<_, _> = searches
+            .iter()
+            .map(|(_, id, _)| (leader(id), TIERED_SEARCHES_MAX))
+            .collect();
+
+        // Take turns, so that lookups which keep failing do not keep the others waiting.
+        let asked_at = &mut self.tiered_asked_at;
+        asked_at.retain(|id, _| context.metadata.partitions.contains_key(id));
+        tiered.sort_by_key(|(_, id, _)| asked_at.get(id).copied());
+        for search @ (_, id, _) in tiered {
+            let taken = places_taken.entry(leader(&id)).or_default();
+            if *taken < TIERED_SEARCHES_MAX {
+                *taken += 1;
+                asked_at.insert(id, self.now);
+                searches.push(search);
+            }
+        }
     }
 
     /// Notes Kafka's responses to the last offset lookups, and returns the next lookups.

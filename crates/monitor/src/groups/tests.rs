@@ -989,3 +989,54 @@ fn other_kinds_of_groups_are_not_called_deleted() {
         The cluster has 1 share group, whose lag Tanist does not know.
     "#]].assert_eq(&answers.concat());
 }
+
+#[test]
+fn leader_gets_few_lookups_in_tiered_storage() {
+    let mut cluster = World::new().context.metadata.as_ref().clone();
+    cluster
+        .partitions
+        .values_mut()
+        .for_each(|found| found.leader = Some(BrokerId(1)));
+    let ids: Vec<PartitionId> = cluster.partitions.keys().copied().collect();
+
+    let range = LogRange {
+        start: Offset(0),
+        last_stable: Offset(1000),
+        end: Offset(1000),
+    };
+    let group = DescribedGroup {
+        coordinator: BrokerId(1),
+        state: GroupState::Empty,
+        members: None,
+        subscribes: true,
+        commits: ids.iter().map(|id| (*id, Commit::default())).collect(),
+    };
+    let reading = GroupsReading {
+        wall_ms: START_WALL_MS,
+        groups: [("billing".to_owned(), group)].into(),
+        logs: ids.iter().map(|id| (*id, range)).collect(),
+        ..GroupsReading::default()
+    };
+
+    for (is_tiered, lookups) in [(Some(false), ids.len()), (Some(true), 2), (None, 2)] {
+        let settings = |id: &PartitionId| {
+            let value = is_tiered?.to_string();
+            Some((
+                id.topic,
+                [("remote.storage.enable".to_owned(), value)].into(),
+            ))
+        };
+        let context = GroupContext {
+            metadata: Arc::new(cluster.clone()),
+            topic_settings: Arc::new(ids.iter().filter_map(settings).collect()),
+            ..GroupContext::default()
+        };
+        let mut monitor = GroupMonitor::default();
+        let mut questions = monitor.note_logs(&reading, &context);
+        assert_eq!(questions.len(), lookups, "{is_tiered:?}");
+
+        // Kafka has not responded, and the others get their turn.
+        questions.extend(monitor.note_logs(&reading, &context));
+        assert_eq!(questions.len(), ids.len(), "{is_tiered:?}");
+    }
+}
