@@ -54,7 +54,6 @@ use client::ApiEndpoint;
 use query::run_query;
 use standard_output::StandardOutput;
 use tanist_model::answer::checkup::ModeSource;
-use tanist_platform::http_client::install_ring;
 use tanist_platform::log_queue;
 use tanist_text::render;
 
@@ -87,7 +86,6 @@ pub fn main() -> ExitStatus {
         Ok(command) => command,
         Err(error) => return print_error(&error.into(), output),
     };
-    install_ring();
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -18,15 +18,18 @@ use serde_json::Value as Json;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
 use tanist_model::basics::similar::similar;
-use tanist_model::settings::definition::Presence;
+use tanist_model::settings::definition::{Presence, Setting};
+use tanist_platform::text_file;
 
 pub use host_port::HostPort;
 pub use print::{print, to_json, values};
 pub use sections::Settings;
 
-/// The size limit of a settings file, in bytes. A file with all settings and comments has about 20
-/// KiB.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
+/// The size limit of a settings file. A file with all settings and comments has about 20 KiB.
+const FILE_MIB_MAX: u64 = 1;
+
+/// A file with more problems is probably no settings file, and the search for similar names is slow.
+const PROBLEMS_MAX: usize = 40;
 
 /// All problems with the settings.
 #[derive(Debug, thiserror::Error)]
@@ -136,14 +139,10 @@ fn names_file(setting: &str) -> bool {
 }
 
 fn read_file(file: &Path) -> Result<String, ConfigError> {
-    let text = match std::fs::metadata(file) {
-        Ok(metadata) if metadata.len() > FILE_BYTES_MAX => {
-            Err("too large for a settings file (limit 1 MiB): check the path".to_owned())
-        }
-        _ => std::fs::read_to_string(file)
-            .map_err(|error| format!("cannot read the settings file: {error}")),
-    };
-    text.map_err(|reason| ConfigError::of_file(file.display().to_string(), reason))
+    text_file::read_up_to(file, FILE_MIB_MAX).map_err(|error| {
+        let reason = format!("cannot read the settings file: {error}");
+        ConfigError::of_file(file.display().to_string(), reason)
+    })
 }
 
 /// Reads the settings from `text`. Error messages name `file` as its source.
@@ -173,32 +172,18 @@ fn parse_needed(
             .filter_map(|(name, value)| read_variable(&name, &value)),
     );
 
-    let mut problems = Vec::new();
-    let mut report = |location: &str, setting: &str, reason: String| {
-        problems.push(SettingsProblem {
-            location: location.to_owned(),
-            setting: Some(setting.to_owned()),
-            reason,
-        });
-    };
-    for Written {
-        location,
-        name,
-        value,
-    } in &written
-    {
-        let result = match entries.iter_mut().find(|entry| entry.name == *name) {
-            Some(entry) => value.clone().and_then(|value| entry.set(value)),
-            None => {
-                let nearest = similar(name, names.iter().map(String::as_str), 1).concat();
-                Err(format!(
-                    "unknown setting; the most similar one is {nearest}"
-                ))
-            }
-        };
-        if let Err(reason) = result {
-            report(location, name, reason);
-        }
+    let mut wrong = written.iter().filter_map(|item| {
+        Some(SettingsProblem {
+            reason: item.apply(&mut entries, &names).err()?,
+            location: item.location.clone(),
+            setting: Some(item.name.clone()),
+        })
+    });
+    let mut problems: Vec<SettingsProblem> = wrong.by_ref().take(PROBLEMS_MAX).collect();
+    if wrong.next().is_some() {
+        let reason = format!("it has more than {PROBLEMS_MAX} problems: check the path");
+        problems.extend(ConfigError::of_file(file.to_owned(), reason).problems);
+        return Err(ConfigError { problems });
     }
 
     let location_of = |name: &str| {
@@ -212,11 +197,11 @@ fn parse_needed(
             && is_needed(&entry.name)
             && location_of(&entry.name).is_none()
         {
-            report(
-                file,
-                &entry.name,
-                format!("must be set; example: {}", entry.example),
-            );
+            problems.push(SettingsProblem {
+                location: file.to_owned(),
+                reason: format!("must be set; example: {}", entry.example),
+                setting: Some(entry.name),
+            });
         }
     }
 
@@ -241,8 +226,9 @@ fn parse_needed(
 
 /// Returns the settings in the text, in their order.
 fn read_text(file: &str, text: &str, names: &[String]) -> Result<Vec<Written>, ConfigError> {
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
     let location = |at: usize| {
-        let line = text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1;
+        let line = line_ends.partition_point(|end| *end < at) + 1;
         format!("{file}:{line}")
     };
     let table = DeTable::parse(text).map_err(|error| {
@@ -313,6 +299,22 @@ fn read_variable(variable: &OsStr, value: &OsStr) -> Option<Written> {
         name,
         value: Ok(value),
     })
+}
+
+impl Written {
+    /// Gives the value to its setting. The error says what is wrong with the name or the value.
+    fn apply(&self, entries: &mut [Setting<'_>], names: &[String]) -> Result<(), String> {
+        let Some(entry) = entries.iter_mut().find(|entry| entry.name == self.name) else {
+            let nearest = similar(&self.name, names.iter().map(String::as_str), 1).concat();
+            return Err(format!(
+                "unknown setting; the most similar one is {nearest}"
+            ));
+        };
+
+        let value = self.value.clone()?;
+        text_file::check_letters(&value.to_string()).map_err(|error| error.to_string())?;
+        entry.set(value)
+    }
 }
 
 impl ConfigError {

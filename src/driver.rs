@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
@@ -35,16 +34,13 @@ use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::failover::observation::{Fact, Observation, ProbeRequest, ReadScope};
+use tanist_model::failover::review::REVIEW_TIME_MAX;
 use tanist_model::kafka::authentication::AuthenticationProblems;
 use tanist_model::operator::access::Refusals;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::changeable::ChangedSettings;
-
-/// How long the language model may take to review a plan. This is the limit of `llm.timeout`. A
-/// review is still recorded if the plan no longer waits for it.
-pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// An operator's request that waits for its answer.
 #[derive(Debug)]
@@ -567,7 +563,7 @@ impl<P: Probe, A: Actuator + 'static, L: Consensus, V: Reviewer + 'static> Drive
                 let reviewer = Arc::clone(&self.ports.reviewer);
                 let span = tracing::info_span!("plan", id = %plan.short(), incident = incident.0);
                 self.operations.spawn(async move {
-                    let review = reviewer.review(&brief, REVIEW_TIMEOUT).instrument(span);
+                    let review = reviewer.review(&brief, REVIEW_TIME_MAX).instrument(span);
                     let review = Box::new(review.await);
                     Event::Reviewed {
                         incident,

@@ -730,6 +730,7 @@ fn access(settings: &Settings, people: People) -> Access {
         provider,
         sessions: Sessions::default(),
         start_token: None,
+        public_url: settings.api.public_url.clone(),
     }
 }
 

@@ -73,6 +73,12 @@ def name_stays_with_its_account(provider: str, node: str, settings: Path) -> Non
     assert sign_in_as_olga(provider, node, "olga").status_code == 403
 
 
+def proxy_with_tls_is_known_by_the_public_address(node: str) -> None:
+    forwarded = httpx2.get(f"{node}/sign-in/start", headers={"Host": "tanist.example.com"}, timeout=60)
+    assert "redirect_uri=https%3A%2F%2Ftanist.example.com%2F" in forwarded.headers["location"], forwarded.headers
+    assert forwarded.headers["set-cookie"].endswith("; Secure"), forwarded.headers
+
+
 def main() -> None:
     ports = [free_port() for _ in range(2)]
     provider, node = f"http://localhost:{ports[0]}", f"http://localhost:{ports[1]}"
@@ -86,6 +92,7 @@ kafka.bootstrap.servers = "127.0.0.1:1"
 http.listen = "127.0.0.1:{ports[1]}"
 api.socket = "{FOLDER}/socket"
 api.roles = {{ olga = "operator" }}
+api.public_url = "https://tanist.example.com"
 api.oidc.issuer = "{provider}"
 api.oidc.client_id = "tanist"
 api.oidc.secret_file = "{secret}"
@@ -102,6 +109,7 @@ api.oidc.secret_file = "{secret}"
         wait_for(f"{provider}/.well-known/openid-configuration")
         wait_for(f"{node}/livez")
         sign_in(provider, node)
+        proxy_with_tls_is_known_by_the_public_address(node)
         name_stays_with_its_account(provider, node, settings)
     finally:
         for process in running:

@@ -20,6 +20,7 @@ the end can only be found with --head and a head that was stored elsewhere.
 """
 import argparse
 import hashlib
+import io
 import json
 import re
 import sys
@@ -126,7 +127,7 @@ def comes_later(lines, wanted, before):
     """Returns whether a later line contains the correct record with this index."""
     for raw in lines:
         try:
-            index, stored, record = read_record(raw.rstrip(b"\n"))
+            index, stored, record = read_record(raw)
         except ValueError:
             continue
         if index == wanted and chain_hash(before, index, record) == stored:
@@ -134,15 +135,29 @@ def comes_later(lines, wanted, before):
     return False
 
 
+def clean_lines(lines):
+    """Leaves out what editors add: a byte order mark, carriage returns, and empty lines at the end."""
+    empty = []
+    for number, raw in enumerate(lines):
+        raw = raw.removesuffix(b"\n").removesuffix(b"\r")
+        if number == 0:
+            raw = raw.removeprefix(b"\xef\xbb\xbf")
+        if raw:
+            yield from empty
+            empty.clear()
+            yield raw
+        else:
+            empty.append(raw)
+
+
 def verify(lines, head):
     """Returns a summary of an intact log, or raises Broken."""
-    lines = iter(lines)
-    cluster, (last, before), ends_early = read_header(next(lines, b"").rstrip(b"\n"))
+    lines = clean_lines(lines)
+    cluster, (last, before), ends_early = read_header(next(lines, b""))
     count, at_head, notes, unrecorded = 0, None, "", []
     part = f"; this part of the log starts at record {last + 1}" if last > 0 or ends_early else ""
     for number, raw in enumerate(lines, start=2):
         wanted = last + 1
-        raw = raw[:-1] if raw.endswith(b"\n") else raw
         try:
             if raw.startswith(b'{"gap":'):
                 gap, last, before = read_gap(raw, last, before)
@@ -192,6 +207,8 @@ def main():
     arguments = parser.parse_args()
     try:
         with open(arguments.file, "rb") as lines:
+            if lines.peek(2)[:2] in (b"\xff\xfe", b"\xfe\xff"):
+                lines = (line.encode() for line in io.TextIOWrapper(lines, "utf-16", errors="replace", newline="\n"))
             print(verify(lines, arguments.head))
     except Broken as broken:
         print(broken)

@@ -287,7 +287,7 @@ impl Network for SimulatedNetwork {
                 }
                 Response::LogDirs(dirs) => {
                     let dir = LogDirState {
-                        path: "/data".to_owned(),
+                        path: "/var/lib/kafka/data".to_owned(),
                         offline: false,
                         volume_bytes: None,
                         cordoned: dirs.cordoned,

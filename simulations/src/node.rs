@@ -23,16 +23,13 @@ use super::process_io::{ProcessContext, ProcessInput};
 use super::reviewer::SimulatedReviewer;
 use super::sim_rng::SimRng;
 pub(crate) use process::Process;
+use tanist_model::failover::review::REVIEW_WAIT_DEFAULT;
 
 /// Election timeout of the bug `SlowElections`, in Raft ticks.
 const SLOW_ELECTION_TICKS: usize = 80;
 
 /// `llm.timeout` in scenarios.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// `llm.timeout` when the demo uses a real language model. It is the setting's default, so that the
-/// model has as much time as on a real node.
-const REAL_REVIEW_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The default of `isolate.after`.
 pub(crate) const ISOLATE_AFTER: Duration = Duration::from_secs(10);
@@ -159,7 +156,7 @@ impl Machine {
             llm_review: match setup.reviewer {
                 SimulatedReviewer::Off => LlmReview::Off,
                 SimulatedReviewer::Real => LlmReview::On {
-                    timeout: REAL_REVIEW_TIMEOUT,
+                    timeout: REVIEW_WAIT_DEFAULT,
                 },
                 _ => LlmReview::On {
                     timeout: REVIEW_TIMEOUT,

@@ -127,12 +127,11 @@ impl Export {
         input: &mut InputFile,
         file: &Path,
     ) -> anyhow::Result<(Self, ExportHeader, ChainHead)> {
-        let (records, check) = ExportFile::read(input.0.try_clone()?, input.lines()?).map_err(
-            |error| match error {
+        let (records, check) = ExportFile::read(input.0.try_clone()?, input.lines_with_offsets()?)
+            .map_err(|error| match error {
                 ExportFileError::Io(error) => anyhow::Error::new(error).context(unreadable(file)),
                 other => other.into(),
-            },
-        )?;
+            })?;
         let (header, head) = require_good(check, file)?;
 
         let node = NodeId(1);

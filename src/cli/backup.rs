@@ -360,7 +360,13 @@ mod tests {
     #[test]
     fn changed_or_shortened_backup_is_refused() {
         let good = backup(|_| {});
-        assert_eq!(check_text(&good).unwrap().digest, sha256(good.as_bytes()));
+        let as_written = format!("{good}\n");
+        for text in [&as_written, &as_written.replace('\n', "\r\n")] {
+            assert_eq!(
+                check_text(text).unwrap().digest,
+                sha256(as_written.as_bytes())
+            );
+        }
 
         assert!(check_text(&good.replace(r#""written_by":"#, r#""written_by":1"#)).is_err());
         assert!(check_text(&good.replace(r#""applied":7"#, r#""applied":8"#)).is_err());

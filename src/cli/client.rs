@@ -108,7 +108,6 @@ pub(super) async fn send(
 
 /// Returns a client and the beginning of its URLs.
 fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, String), TlsError> {
-    tanist_platform::http_client::install_ring();
     let unusable = |error: reqwest::Error| {
         TlsError::Unusable(anyhow::Error::new(error).root_cause().to_string())
     };

@@ -16,13 +16,17 @@ use tanist_dry_run::what_if::{self, ClusterSnapshot};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::request::RequestBody;
+use tanist_platform::text_file;
 use tanist_text::render;
 use tanist_text::render::formatting::shell_word;
 
+/// Enough for a snapshot of several hundred thousand partitions.
+const SNAPSHOT_MIB_MAX: u64 = 256;
+
 pub(super) fn what_if_in(file: &Path, question: &WhatIf) -> anyhow::Result<OperatorResponse> {
-    let content = fs::read(file)
+    let content = text_file::read_up_to(file, SNAPSHOT_MIB_MAX)
         .with_context(|| format!("cannot read {}: check the path", file.display()))?;
-    let cluster = ClusterSnapshot::from_file_content(&content)
+    let cluster = ClusterSnapshot::from_file_content(content.as_bytes())
         .with_context(|| format!("cannot use {}", file.display()))?;
     Ok(with_progress_bar(&cluster, question))
 }

@@ -1,7 +1,7 @@
 //! `tanist config import`: reads the file of a Kafka client, and writes the files with its secrets.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Write};
+use std::fs::OpenOptions;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -12,11 +12,8 @@ use crate::command_language::arguments::ExistingFiles;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
 use crate::config::import::{Imported, NewFile, Sources, import};
+use tanist_platform::text_file;
 use tanist_text::render;
-
-/// The size limit of a file that the import reads. Truststores with all public authorities have
-/// about 200 KiB.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 pub(super) fn run(
     file: &Path,
@@ -55,13 +52,13 @@ fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::
 pub(super) struct Properties {
     /// Where they come from, for errors.
     pub(super) source: String,
-    pub(super) content: Vec<u8>,
+    pub(super) content: String,
 }
 
 impl Properties {
     pub(super) fn read(file: &Path) -> Result<Self, CommandError> {
         let source = file.display().to_string();
-        let content = read(file)
+        let content = text_file::read(file)
             .map_err(|error| usage(format!("cannot read {source} ({error}): check the path")))?;
         Ok(Self { source, content })
     }
@@ -77,11 +74,7 @@ pub(super) fn import_properties(
 ) -> anyhow::Result<Imported> {
     let folder = std::path::absolute(secrets)
         .with_context(|| format!("cannot use {}", secrets.display()))?;
-    let sources = Sources {
-        file: &read,
-        variable: &|name| std::env::var_os(name)?.into_string().ok(),
-    };
-    let imported = import(&properties.content, &folder, &sources)
+    let imported = import(&properties.content, &folder, &Sources::MACHINE)
         .map_err(|error| usage(format!("{refusal}:\n  {error}")))?;
     if !imported.files.is_empty() {
         write_files(&folder, &imported.files, existing)?;
@@ -94,20 +87,6 @@ fn usage(message: String) -> CommandError {
         status: ExitStatus::Usage,
         message,
     }
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut content = Vec::new();
-    File::open(path)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut content)?;
-    if content.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            "larger than 4 MiB",
-        ));
-    }
-    Ok(content)
 }
 
 fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> anyhow::Result<()> {

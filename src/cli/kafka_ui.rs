@@ -119,7 +119,7 @@ impl KafkaUi {
     }
 
     /// Returns the content of a `client.properties` with the same meaning.
-    pub(super) fn properties(&self) -> Vec<u8> {
+    pub(super) fn properties(&self) -> String {
         let line = |(name, value): (&String, &String)| {
             Some(format!(
                 "{}={}\n",
@@ -127,7 +127,7 @@ impl KafkaUi {
                 property_value(value)
             ))
         };
-        self.0.iter().filter_map(line).collect::<String>().into()
+        self.0.iter().filter_map(line).collect()
     }
 
     /// Returns the variable that sets a property, or that would set it.

@@ -1,6 +1,7 @@
 //! A cluster that somebody has named without a settings file: with arguments, as for Kafka's own
 //! tools, or with the variables of kafka-ui.
 
+use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ const FOLDER: &str = "tanist";
 
 /// Tanist's settings that appear in error messages, each with the Kafka client property from which
 /// it comes.
-const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
+const PROPERTY_OF_SETTING: [(&str, &str); 14] = [
     ("kafka.bootstrap.servers", "bootstrap.servers"),
     ("kafka.brokers_security.protocol", "security.protocol"),
     ("kafka.brokers_security.tls.ca", "ssl.truststore.location"),
@@ -41,6 +42,15 @@ const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
     (
         "kafka.brokers_security.oauth.scope",
         "sasl.oauthbearer.scope",
+    ),
+    ("kafka.brokers_security.kerberos.keytab_file", "keyTab"),
+    (
+        "kafka.brokers_security.kerberos.service_name",
+        "sasl.kerberos.service.name",
+    ),
+    (
+        "kafka.brokers_security.kerberos.config_file",
+        "the variable KRB5_CONFIG",
     ),
 ];
 
@@ -87,7 +97,7 @@ impl NamedCluster {
     /// folder as long as the settings are used.
     pub(super) fn settings(&self) -> anyhow::Result<(Settings, TemporaryFolder)> {
         if let Err(problem) = HostPort::list_from_file(self.servers.as_str().into()) {
-            let message = format!("kafka.bootstrap.servers: {problem}: write it as HOST:PORT");
+            let message = format!("kafka.bootstrap.servers: {problem}");
             return Err(self
                 .reworded(
                     &CommandError {
@@ -115,6 +125,11 @@ impl NamedCluster {
             .map(import)
             .transpose()
             .map_err(|error| self.reworded(&error))?;
+
+        for warning in imported.iter().flat_map(|imported| &imported.warnings) {
+            // Most commands have no log.
+            writeln!(std::io::stderr(), "{}", self.reworded_text(warning))?;
+        }
 
         let (security, ignored) = imported
             .map(|imported| (imported.settings, imported.ignored))
@@ -320,8 +335,8 @@ mod tests {
               cannot read /no/ssl.jks (No such file or directory (os error 2)): correct KAFKA_CLUSTERS_0_PROPERTIES_SSL_KEYSTORE_LOCATION or the file's permissions
             cannot use the variables of kafka-ui:
               KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL is missing, although the file has settings for TLS or SASL: add KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL=SASL_SSL, or the protocol of your listener
-            KAFKA_CLUSTERS_0_BOOTSTRAP_SERVERS: "kafka" is not a host with a port: write it as HOST:PORT
-            --bootstrap-server: "kafka" is not a host with a port: write it as HOST:PORT
+            KAFKA_CLUSTERS_0_BOOTSTRAP_SERVERS: "kafka" is not a host with a port: write it as HOST:PORT, and separate several addresses with commas
+            --bootstrap-server: "kafka" is not a host with a port: write it as HOST:PORT, and separate several addresses with commas
         "#]].assert_eq(&refusals.concat());
     }
 }

@@ -15,6 +15,7 @@ use crate::command_language::output::OutputFormat;
 use crate::command_language::simulate::{ScenarioOutput, Simulation};
 use crate::demo::run_demo;
 use tanist_platform::clock;
+use tanist_platform::text_file;
 use tanist_sim::bug_scan::{
     BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page,
 };
@@ -50,9 +51,7 @@ pub(super) async fn simulate(
             span,
             report: page,
         } => {
-            let before = page
-                .as_deref()
-                .and_then(|page| std::fs::read_to_string(page).ok());
+            let before = page.as_deref().and_then(|page| text_file::read(page).ok());
             let known = before
                 .and_then(|page| parse_page(&page))
                 .unwrap_or_default();
@@ -80,7 +79,7 @@ fn scenario(
 ) -> anyhow::Result<ExitStatus> {
     let text = match examples::text_of(file) {
         Some(text) if !file.is_file() && answers != ScenarioOutput::RewriteFile => text.to_owned(),
-        _ => std::fs::read_to_string(file).with_context(|| {
+        _ => text_file::read(file).with_context(|| {
             format!(
                 "cannot read {}: name a file, or a scenario that `tanist simulate` lists",
                 file.display()
@@ -282,7 +281,7 @@ fn read_scenarios(folder: &Path) -> anyhow::Result<Scenarios> {
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "scn") {
-                let text = std::fs::read_to_string(&path)
+                let text = text_file::read(&path)
                     .with_context(|| format!("cannot read {}", path.display()))?;
                 let name = path
                     .strip_prefix(folder)

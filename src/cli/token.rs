@@ -2,7 +2,7 @@
 //! argument, because other users of the machine can see arguments.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader};
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 
@@ -10,6 +10,10 @@ use anyhow::{Context as _, ensure};
 use secrecy::SecretString;
 
 use super::input_file::is_standard_stream;
+use tanist_platform::text_file;
+
+/// A token has less than a hundred bytes.
+const LINE_BYTES_MAX: u64 = 4096;
 
 /// Reads `--token-file`, or else `TANIST_TOKEN`. Returns `None` without both.
 ///
@@ -18,7 +22,7 @@ use super::input_file::is_standard_stream;
 pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> {
     let text = match file {
         Some(file) if is_standard_stream(file) => first_line_of_input()?,
-        Some(file) => std::fs::read_to_string(file)
+        Some(file) => text_file::read(file)
             .context("cannot read the --token-file: name a file, not the token itself")?,
         None => match std::env::var_os("TANIST_TOKEN") {
             Some(value) => value.to_string_lossy().into_owned(),
@@ -39,7 +43,7 @@ pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> 
 /// which a command such as `tanist mcp` needs.
 fn first_line_of_input() -> io::Result<String> {
     let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let mut line = String::new();
-    BufReader::with_capacity(1, input).read_line(&mut line)?;
-    Ok(line)
+    let mut line = Vec::new();
+    BufReader::with_capacity(1, input.take(LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    Ok(text_file::decode(&line))
 }

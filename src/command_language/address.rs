@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use tanist_platform::text_file;
+
 /// Where a command reaches a node: `unix:PATH` or `HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApiAddress {
@@ -111,5 +113,7 @@ pub enum TlsError {
 }
 
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(file).map_err(|error| TlsError::Unreadable(file.to_owned(), error))
+    text_file::read(file)
+        .map(String::into_bytes)
+        .map_err(|error| TlsError::Unreadable(file.to_owned(), error))
 }

@@ -49,6 +49,7 @@ use node::NodeArguments;
 use people::PeopleArguments;
 use period::{PeriodArguments, exact_time};
 use sources::kafka_source;
+use tanist_model::basics::units::parse_duration;
 
 pub(super) use self::command::WaitArguments;
 pub use command::{
@@ -157,7 +158,7 @@ enum CommandArguments {
         #[arg(
             long,
             value_name = "TIME",
-            value_parser = humantime::parse_duration,
+            value_parser = parse_duration,
             default_value = "0s"
         )]
         wait: Duration,

@@ -1,6 +1,6 @@
 //! The arguments of `tanist change`.
 
-use std::collections::BTreeMap;
+use std::path::Path;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
@@ -10,10 +10,11 @@ use super::recovery::RecoverArguments;
 use tanist_change_planner::read_reassignment;
 use tanist_model::basics::ids::{BrokerId, ChangeId};
 use tanist_model::basics::input::{Reason, TopicName};
+use tanist_model::basics::units::parse_size;
 use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::changeable::TANIST_SETTINGS;
-use tanist_model::settings::topic::parse_bytes;
+use tanist_platform::text_file;
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArguments {
@@ -51,7 +52,7 @@ enum ChangeSubcommand {
     Reassign {
         /// The JSON file
         #[arg(value_name = "FILE", value_parser = reassignment)]
-        replicas: Replicas,
+        request: ChangeRequest,
     },
     /// List changes, the newest first
     List,
@@ -174,7 +175,7 @@ impl ChangeArguments {
                 return ChangeCommand::Show { change };
             }
             ChangeSubcommand::List => return ChangeCommand::List,
-            ChangeSubcommand::Reassign { replicas } => ChangeRequest::Reassign { replicas },
+            ChangeSubcommand::Reassign { request } => request,
             ChangeSubcommand::Show { change } | ChangeSubcommand::Export { change } => {
                 return ChangeCommand::Show { change };
             }
@@ -288,17 +289,17 @@ fn setting(text: &str) -> Result<(String, Option<String>), String> {
     ))
 }
 
-/// The replicas of each partition, the preferred leader first.
-type Replicas = BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>;
+/// Enough for the largest change, in a file with indentation and log directories.
+const REASSIGNMENT_MIB_MAX: u64 = 64;
 
-fn reassignment(path: &str) -> Result<Replicas, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+fn reassignment(path: &str) -> Result<ChangeRequest, String> {
+    let text = text_file::read_up_to(Path::new(path), REASSIGNMENT_MIB_MAX)
+        .map_err(|error| error.to_string())?;
     read_reassignment(&text).map_err(|error| error.to_string())
 }
 
 pub(super) fn size(text: &str) -> Result<u64, String> {
-    let size = parse_bytes(text).and_then(|bytes| u64::try_from(bytes).ok());
-    size.ok_or_else(|| "write a size such as 50GB".to_owned())
+    parse_size(text).map_err(|wanted| format!("write {wanted}"))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::respondent::Respondent;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
 use tanist_model::basics::time::truncate_to_ms;
+use tanist_model::basics::units::parse_duration;
 use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::maintenance::MAINTENANCE_MAX;
@@ -83,7 +84,7 @@ fn time_until(text: &str) -> Result<Duration, String> {
         .to_zoned_datetime(TimeZone::UTC)
         .datetime()
         .time();
-    let lasts = humantime::parse_duration(text)
+    let lasts = parse_duration(text)
         .ok()
         .or_else(|| until_time_of_day(text, now));
     let lasts = lasts

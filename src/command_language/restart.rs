@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::arguments::Query;
+use tanist_model::basics::units::parse_duration;
 use tanist_model::change::restart::{Interruption, KafkaProcess, RestartCommand, RestartOptions};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::render::formatting::shell_word;
@@ -63,7 +64,7 @@ pub(crate) struct CallArguments {
     #[arg(
         long,
         value_name = "TIME",
-        value_parser = humantime::parse_duration,
+        value_parser = parse_duration,
         default_value = TIMEOUT_DEFAULT
     )]
     pub(crate) timeout: Duration,

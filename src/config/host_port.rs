@@ -9,6 +9,8 @@ use serde_json::Value as Json;
 
 use tanist_model::settings::definition::{ListItem, SettingValue};
 
+const LIST_ADVICE: &str = "write it as HOST:PORT, and separate several addresses with commas";
+
 /// An address such as `kafka-1:9092` or `[::1]:9092`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -61,7 +63,11 @@ impl FromStr for HostPort {
             let is_host_char =
                 |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '_');
             let is_valid = match bracketed {
-                Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+                Some(inner) => {
+                    // A link-local address needs its zone, as in `fe80::1%eth0`.
+                    let (address, zone) = inner.split_once('%').unwrap_or((inner, ""));
+                    address.parse::<Ipv6Addr>().is_ok() && zone.chars().all(is_host_char)
+                }
                 None => !host.is_empty() && host.chars().all(is_host_char),
             };
             let port = port.parse().ok().filter(|port| *port != 0)?;
@@ -104,14 +110,15 @@ impl ListItem for HostPort {
             let address = entry
                 .split_once("://")
                 .map_or(entry, |(_protocol, address)| address)
-                .parse()?;
+                .parse()
+                .map_err(|problem| format!("{problem}: {LIST_ADVICE}"))?;
             if !list.contains(&address) {
                 list.push(address);
             }
         }
 
         if list.is_empty() {
-            Err(format!("{text:?} is not a host with a port"))
+            Err(format!("{text:?} is not a host with a port: {LIST_ADVICE}"))
         } else {
             Ok(list)
         }
@@ -131,6 +138,8 @@ mod tests {
             read("PLAINTEXT://a:9092, PLAINTEXT_HOST://a:9092,SSL://[::1]:1,"),
             Ok("a:9092,[::1]:1".into())
         );
+        assert_eq!(read("[fe80::1%eth0]:1"), Ok("[fe80::1%eth0]:1".into()));
+        assert!(read("a:1 b:1").unwrap_err().contains("with commas"));
         assert!(read(" , ").is_err() && read("PLAINTEXT://a").is_err());
     }
 }

@@ -203,6 +203,7 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
     let has_tls_files = count_files([tls_ca, tls_cert, tls_key]) != 0;
     let has_user = sasl_mechanism.is_some() || sasl_user.is_some() || sasl_password_file.is_some();
     let uses_oauth = *sasl_mechanism == Some(SaslMechanism::OauthBearer);
+    let uses_kerberos = *sasl_mechanism == Some(SaslMechanism::Gssapi);
     let token_url = security.oauth_token_url.as_deref();
     let reads_token = uses_oauth && token_url.is_some_and(|url| url.starts_with("file:"));
     let needs_user = sasl_mechanism.is_some() && !reads_token;
@@ -238,9 +239,14 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
             "must be set for this mechanism",
         ),
         (
-            needs_user && sasl_password_file.is_none(),
+            needs_user && !uses_kerberos && sasl_password_file.is_none(),
             "sasl.password_file",
             "must be set for this mechanism",
+        ),
+        (
+            uses_kerberos != security.kerberos_keytab_file.is_some(),
+            "kerberos.keytab_file",
+            "set both this and the mechanism GSSAPI, or neither",
         ),
         (
             sasl_user.as_ref().is_some_and(|user| !user.is_ascii()),

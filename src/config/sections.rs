@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, ClusterId, NodeId, Person};
+use tanist_model::failover::review::{REVIEW_TIME_MAX, REVIEW_WAIT_DEFAULT};
 use tanist_model::kafka::authentication::SaslMechanism;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::definition::{
@@ -292,9 +293,10 @@ settings! {
         /// Whether the listener's certificate must be valid for the host name. If this is false,
         /// everybody with a certificate of the same authority can pretend to be a broker.
         tls_verify_hostname as "tls.verify_hostname": bool, default true;
-        /// SASL mechanism: "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN" or "OAUTHBEARER".
+        /// SASL mechanism: "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER" or "GSSAPI"
+        /// (Kerberos).
         sasl_mechanism as "sasl.mechanism": Option<SaslMechanism>, optional "SCRAM-SHA-512";
-        /// User name, or the client ID for OAUTHBEARER.
+        /// User name, the client ID for OAUTHBEARER, or the principal for GSSAPI.
         sasl_user as "sasl.user": Option<String>, optional "tanist";
         /// File that contains the password, or the client secret for OAUTHBEARER.
         sasl_password_file as "sasl.password_file": Option<PathBuf>,
@@ -314,6 +316,14 @@ settings! {
         /// Whether to URL-encode the client ID and its secret, as Kafka's
         /// sasl.oauthbearer.header.urlencode.
         oauth_urlencode as "oauth.urlencode": bool, default false;
+        /// For GSSAPI: keytab with the key of the principal in sasl.user.
+        kerberos_keytab_file as "kerberos.keytab_file": Option<PathBuf>,
+            optional "/etc/tanist/tanist.keytab";
+        /// First part of the brokers' principals, as in Kafka's sasl.kerberos.service.name.
+        kerberos_service_name as "kerberos.service_name": String, default "kafka".to_owned();
+        /// File that names the KDCs of your realms.
+        kerberos_config_file as "kerberos.config_file": PathBuf,
+            default PathBuf::from("/etc/krb5.conf");
     }
 }
 
@@ -408,8 +418,8 @@ settings! {
         /// It must support tools.
         chat: bool, default false;
         /// How long a plan that is not urgent waits for the review. See also failover_waits.
-        timeout: Duration, default Duration::from_mins(2),
-            within Duration::from_secs(1)..=Duration::from_mins(5);
+        timeout: Duration, default REVIEW_WAIT_DEFAULT,
+            within Duration::from_secs(1)..=REVIEW_TIME_MAX;
         /// Largest number of tokens in an answer (in the chat, at least 2000). The thoughts of a
         /// reasoning model count too.
         answer_tokens_max: u32, default 25_000, within 100..=100_000;

@@ -168,7 +168,7 @@ ping_interval = "1s"
               t.toml:2: node.idd: unknown setting; the most similar one is node.id
               t.toml:3: node.listen: invalid socket address syntax; example: "0.0.0.0:7401"
               t.toml:11: alerts.cluster: must not be empty; example: "kafka"
-              t.toml:12: change.throttle: expected a number of bytes, with its unit; example: "50MB"
+              t.toml:12: change.throttle: expected a size such as 50MB; example: "50MB"
               t.toml:13: llm.answer_tokens_max: invalid type: string "many", expected u32; example: 25000
               t.toml:14: approval.second_person: invalid type: integer `1`, expected a boolean; example: false
               t.toml:16: act.mode: unknown variant `atuo`, expected one of `observe`, `approve`, `auto`; example: "observe"

@@ -41,6 +41,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, NodeId, Person};
+use tanist_model::failover::review::REVIEW_TIME_MAX;
 use tanist_model::failover::review::Review;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::changeable::ChangedSettings;
@@ -255,7 +256,7 @@ impl SimulatedNodes {
         for question in demo.take_open_reviews() {
             let model = self.model.clone();
             self.reviews.spawn(async move {
-                let review = model.review(&question.brief, driver::REVIEW_TIMEOUT).await;
+                let review = model.review(&question.brief, REVIEW_TIME_MAX).await;
                 (question, review)
             });
         }
@@ -289,6 +290,7 @@ pub(super) fn access(people: People) -> Access {
         provider: None,
         sessions: Sessions::default(),
         start_token: None,
+        public_url: None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests the event loop with ports that fail.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 

@@ -17,6 +17,7 @@ use rustls_pki_types::pem::PemObject as _;
 use crate::adapters::peers::tls::certificate_name;
 use tanist_model::basics::ids::NodeId;
 use tanist_platform::clock;
+use tanist_platform::text_file;
 
 pub(crate) const AUTHORITY: &str = "ca.crt";
 
@@ -90,7 +91,7 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
 /// replaced, the file `certificate` lists both the old and the new one.
 fn read_authority(certificate: &Path, private: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let read = |file: &Path| {
-        fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+        text_file::read(file).with_context(|| format!("cannot read {}", file.display()))
     };
     let key = KeyPair::from_pem(&read(private)?)
         .with_context(|| format!("{} is not a key", private.display()))?;

@@ -12,7 +12,6 @@ use openidconnect::{
     EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce, PkceCodeChallenge,
     PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
 };
-use reqwest::Certificate;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
@@ -22,7 +21,8 @@ use crate::config::Settings;
 use crate::config::sections::PersonClaim;
 use crate::server::access::{Account, IdentityProvider, SignIn, SignInSecrets};
 use tanist_model::basics::ids::Person;
-use tanist_platform::http_client::http_client;
+use tanist_platform::http_client::{authorities, http_client};
+use tanist_platform::text_file;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -86,9 +86,10 @@ impl OpenIdConnect {
             .with_context(|| format!("{} does not respond as expected", self.issuer))?;
 
         let secret = self.secret_file.as_ref().map(|file| {
-            let text = std::fs::read_to_string(file)
+            let secret = text_file::read(file)
+                .and_then(|text| Ok(text_file::secret(&text)?.trim().to_owned()))
                 .with_context(|| format!("cannot read {}", file.display()))?;
-            Ok::<_, anyhow::Error>(ClientSecret::new(text.trim().to_owned()))
+            Ok::<_, anyhow::Error>(ClientSecret::new(secret))
         });
         let client = CoreClient::from_provider_metadata(
             provider,
@@ -105,9 +106,10 @@ impl OpenIdConnect {
         let builder = http_client(&self.issuer).timeout(TIMEOUT);
         let builder = match &self.ca {
             Some(file) => {
-                let text = std::fs::read(file)
+                let authorities = text_file::read(file)
+                    .and_then(authorities)
                     .with_context(|| format!("cannot read {}", file.display()))?;
-                builder.tls_certs_merge(Certificate::from_pem_bundle(&text)?)
+                builder.tls_certs_merge(authorities)
             }
             None => builder,
         };
@@ -208,4 +210,21 @@ async fn send(
     *converted.status_mut() = status;
     *converted.headers_mut() = headers;
     Ok(converted)
+}
+
+#[cfg(test)]
+mod tests {
+    use openidconnect::core::CoreIdTokenClaims;
+
+    use super::*;
+
+    #[test]
+    fn claims_that_auth0_and_cognito_send_as_text_are_read() {
+        let claims = json!({
+            "iss": "https://login.example.com/", "sub": "olga", "aud": "tanist", "iat": 1, "exp": 2,
+            "updated_at": "2027-01-08T10:00:00.000Z", "email_verified": "true",
+        });
+        let claims: CoreIdTokenClaims = serde_json::from_str(&claims.to_string()).unwrap();
+        assert_eq!(claims.email_verified(), Some(true));
+    }
 }

@@ -14,15 +14,16 @@ use super::services::permissions::PermissionProblem;
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
 use tanist_kafka_client::wire::{
-    AccessMode, ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, SaslOptions,
-    Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
+    AccessMode, ClientEncoding, Connection, Endpoint, HostNameCheck, Issuer, KerberosOptions,
+    Options, Reword, SaslOptions, Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter,
+    WireError,
 };
 use tanist_model::basics::ids::ClusterId;
 use tanist_model::kafka::authentication::{
     AuthenticationProblems, CertificateExpiry, SaslMechanism,
 };
 use tanist_monitor::risks::expiring_certificates;
-use tanist_platform::clock;
+use tanist_platform::{clock, text_file};
 use tanist_text::render::risk_text;
 
 const AUTHENTICATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -207,24 +208,36 @@ fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOp
     let token_file = url
         .strip_prefix("file://")
         .or_else(|| url.strip_prefix("file:"));
-    let asks_for_token = mechanism == SaslMechanism::OauthBearer && token_file.is_none();
+    let (issuer, password_file) = match (mechanism, token_file) {
+        (SaslMechanism::OauthBearer, Some(file)) => (None, Some(PathBuf::from(file))),
+        (SaslMechanism::OauthBearer, None) => {
+            let provider = Issuer::IdentityProvider(TokenOptions {
+                url: url.to_owned(),
+                scope: settings.oauth_scope.clone(),
+                ca: settings.oauth_tls_ca.clone(),
+                client_encoding: if settings.oauth_urlencode {
+                    ClientEncoding::Url
+                } else {
+                    ClientEncoding::Plain
+                },
+            });
+            (Some(provider), settings.sasl_password_file.clone())
+        }
+        (SaslMechanism::Gssapi, _) => {
+            let kdc = Issuer::Kdc(KerberosOptions {
+                service_name: settings.kerberos_service_name.clone(),
+                config_file: settings.kerberos_config_file.clone(),
+            });
+            (Some(kdc), settings.kerberos_keytab_file.clone())
+        }
+        _ => (None, settings.sasl_password_file.clone()),
+    };
+
     SaslOptions {
         mechanism,
         user: settings.sasl_user.clone().unwrap_or_default(),
-        password_file: token_file
-            .map(PathBuf::from)
-            .or_else(|| settings.sasl_password_file.clone())
-            .unwrap_or_default(),
-        token: asks_for_token.then(|| TokenOptions {
-            url: url.to_owned(),
-            scope: settings.oauth_scope.clone(),
-            ca: settings.oauth_tls_ca.clone(),
-            client_encoding: if settings.oauth_urlencode {
-                ClientEncoding::Url
-            } else {
-                ClientEncoding::Plain
-            },
-        }),
+        password_file: password_file.unwrap_or_default(),
+        issuer,
         extensions: settings.oauth_extensions.clone(),
     }
 }
@@ -232,8 +245,8 @@ fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOp
 /// Returns the name that Kafka's ACLs use for this node, with Kafka's default rules.
 pub(crate) fn principal(settings: &ListenerSecurity) -> String {
     let subject = || {
-        let pem = std::fs::read(settings.tls_cert.as_ref()?).ok()?;
-        let certificate = CertificateDer::from_pem_slice(&pem).ok()?;
+        let pem = text_file::read(settings.tls_cert.as_ref()?).ok()?;
+        let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
         let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).ok()?;
         // Java lists the parts of a certificate's subject in reverse order, and Kafka's principal
         // does too.
@@ -247,6 +260,10 @@ pub(crate) fn principal(settings: &ListenerSecurity) -> String {
     };
 
     let user = match &settings.sasl_user {
+        // Kafka keeps only the first part of a principal such as `tanist/host@EXAMPLE.COM`.
+        Some(user) if settings.sasl_mechanism == Some(SaslMechanism::Gssapi) => {
+            user.split(['/', '@']).next().map(str::to_owned)
+        }
         Some(user) if settings.protocol.uses_sasl() => Some(user.clone()),
         // With a token and no user name, only the token names the principal. Show a placeholder.
         None if settings.protocol.uses_sasl() => Some("SUBJECT-OF-THE-TOKEN".to_owned()),

@@ -8,8 +8,8 @@ use tokio::sync::watch;
 
 use crate::adapters::language_model::{LanguageModel, ModelOptions};
 use crate::config::sections::LlmSection;
-use crate::driver::REVIEW_TIMEOUT;
 use crate::ports::Reviewer as _;
+use tanist_model::failover::review::REVIEW_TIME_MAX;
 use tanist_model::failover::review::{NoReview, ReviewBrief};
 use tanist_text::render::failure_text;
 
@@ -50,7 +50,7 @@ pub(super) async fn check_model(
         statements: vec!["The change can be undone.".to_owned()],
         ..ReviewBrief::default()
     };
-    while let Some(failure) = model.review(&brief, REVIEW_TIMEOUT).await.failure()
+    while let Some(failure) = model.review(&brief, REVIEW_TIME_MAX).await.failure()
         && failure.why != NoReview::Off
     {
         let until = "Until it answers, plans go on without a review. With house rules, changes \

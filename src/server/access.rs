@@ -6,8 +6,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, COOKIE, FORWARDED, HOST};
+use axum::http::{HeaderMap, Uri};
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -169,6 +169,8 @@ pub struct Access {
     /// The token that `tanist watch` prints at its start. It lets people read, even from other
     /// machines without TLS, because in a container all visitors seem to come from another machine.
     pub start_token: Option<StartToken>,
+    /// The value of `api.public_url`.
+    pub public_url: Option<String>,
 }
 
 /// A token that is valid until the process ends. Only its digest is kept.
@@ -254,10 +256,7 @@ impl Access {
 
         // Check the `Host` header against DNS rebinding: a web site could let its own name resolve
         // to this machine, and then read the page in its visitors' browsers.
-        let host = headers
-            .get(HOST)
-            .and_then(|host| host.to_str().ok())
-            .unwrap_or_default();
+        let host = host(headers);
 
         // Behind a proxy on this machine, visitors from everywhere look local.
         let is_forwarded =
@@ -276,6 +275,23 @@ impl Access {
         client.is_encrypted
             || client.address.ip().to_canonical().is_loopback()
             || self.start_token.is_some()
+    }
+
+    /// Returns the scheme and the host in the browser's address. A proxy on this machine may forward
+    /// HTTPS as plain HTTP, which only `api.public_url` shows.
+    pub(super) fn origin(&self, client: &Client, headers: &HeaderMap) -> String {
+        let host = host(headers);
+        let is_host = |url: &str| {
+            let url: Uri = url.parse().ok()?;
+            let name = url.authority()?.as_str().trim_end_matches(":443");
+            Some(url.scheme_str()? == "https" && name.eq_ignore_ascii_case(host))
+        };
+
+        if client.is_encrypted || self.public_url.as_deref().and_then(is_host) == Some(true) {
+            format!("https://{host}")
+        } else {
+            format!("http://{host}")
+        }
     }
 
     /// Returns whether the visitor has signed in, as opposed to an anonymous visitor on this
@@ -364,6 +380,11 @@ impl Access {
     }
 }
 
+fn host(headers: &HeaderMap) -> &str {
+    let host = headers.get(HOST).and_then(|host| host.to_str().ok());
+    host.unwrap_or_default()
+}
+
 pub(super) fn token_of_program(headers: &HeaderMap) -> Option<String> {
     let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
     header
@@ -430,6 +451,7 @@ mod tests {
             provider: None,
             sessions: Sessions::default(),
             start_token: None,
+            public_url: None,
         };
 
         let remote = client("192.0.2.1:5000", true);

@@ -359,3 +359,21 @@ fn closed_pipe_ends_mcp_silently() {
         assert!(output.stderr.is_empty(), "{output:?}");
     }
 }
+
+#[test]
+fn export_gives_the_same_answers_however_it_was_saved() {
+    let trio = FrozenTrio::unpack(RECORD_VERSION);
+    let answers = |file: &str| {
+        [
+            format!("audit verify {file}"),
+            format!("audit list --all --csv --export {file}"),
+        ]
+        .map(|line| trio.run(&line))
+    };
+
+    let clean = answers("export.ndjson");
+    for (name, content) in crate::files_as_saved::variants(&trio.read("export.ndjson")) {
+        fs::write(trio.folder.path().join("saved"), content).unwrap();
+        assert_eq!(answers("saved"), clean, "{name}");
+    }
+}

@@ -7,6 +7,7 @@ mod alertmanager;
 mod missing;
 
 mod audit;
+mod files_as_saved;
 mod first_hour;
 mod frozen_data;
 mod language_model;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::alertmanager::Alertmanager;
 use serde_json::json;
-use tanist_platform::http_client::install_ring;
 
 use crate::missing;
 
@@ -56,7 +55,6 @@ async fn muted(alertmanager: &Alertmanager) -> Vec<String> {
 #[tokio::test]
 #[cfg_attr(not(feature = "soak"), ignore = "needs Prometheus")]
 async fn outage_that_tanist_has_reported_pages_only_once() {
-    install_ring();
     let alertmanager = match Alertmanager::start(&file("alertmanager.yml")).await {
         Ok(alertmanager) => alertmanager,
         Err(error) => {

@@ -17,7 +17,6 @@ use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::alert_level::AlertLevel;
-use tanist_platform::http_client::install_ring;
 use tokio::sync::{mpsc, watch};
 
 /// 2026-12-21 03:12:05 UTC
@@ -61,7 +60,6 @@ struct Node {
 
 impl Node {
     async fn start(id: u64, receivers: Vec<Receiver>, file: PathBuf) -> Self {
-        install_ring();
         let (notifications, active) = watch::channel(None);
         let (maintenance, maintained) = watch::channel(Maintenances::new());
         let (from_peers, inbound) = mpsc::channel(16);

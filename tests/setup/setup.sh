@@ -45,6 +45,10 @@ list_packages() {
     need fuse3 fusermount3
     # tests of brokers behind a proxy
     need haproxy haproxy
+    # tests of Kerberos
+    need krb5-kdc krb5kdc
+    need krb5-admin-server kadmin.local
+    need faketime faketime
     # tests that lose a host
     need iproute2 ip ss
     need util-linux nsenter

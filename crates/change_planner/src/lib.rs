@@ -145,7 +145,10 @@ pub fn plan_change(
             partitions,
             profile,
         } => planner.create_topic(topic, *partitions, *profile),
-        ChangeRequest::Reassign { replicas } => planner.reassign(replicas),
+        ChangeRequest::Reassign { replicas, log_dirs } => {
+            planner.check_log_dirs(log_dirs)?;
+            planner.reassign(replicas)
+        }
         ChangeRequest::Undo { change } => planner.undo(*change),
         ChangeRequest::Recover { scope } => planner.recover(scope),
         ChangeRequest::BrokerSetting {

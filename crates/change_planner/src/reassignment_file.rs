@@ -1,6 +1,6 @@
 //! The JSON file of `kafka-reassign-partitions`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +8,7 @@ use super::moved_partitions;
 use tanist_model::basics::ids::{BrokerId, IdError};
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::metadata::ClusterMetadata;
 
 /// Lets Kafka choose the log directory.
@@ -16,6 +17,9 @@ const ANY_DIRECTORY: &str = "any";
 /// `kafka-reassign-partitions --generate` prints the present replicas, this line, and the proposed
 /// ones.
 const PROPOSAL_TITLE: &str = "Proposed partition reassignment configuration";
+
+/// `kafka-reassign-partitions --execute` prints the replicas from before, and then this.
+const ROLLBACK_ADVICE: &str = "Save this to use as the --reassignment-json-file option";
 
 #[derive(Debug, Serialize, Deserialize)]
 struct File {
@@ -54,16 +58,25 @@ pub enum ReassignmentFileError {
     #[error("{topic}-{partition} is listed twice: remove one of the entries")]
     Twice { topic: String, partition: i32 },
     #[error(
-        "{topic}-{partition} names a log directory, which Tanist cannot choose: write \"any\" or \
+        "{topic}-{partition} does not have one entry in log_dirs for each replica: correct or \
          remove log_dirs"
     )]
-    LogDirectory { topic: String, partition: i32 },
+    LogDirectories { topic: String, partition: i32 },
+    #[error(
+        "this is the output of kafka-reassign-partitions --execute, and its line {line} has the \
+         replicas from before: to roll back, save only that line in a file"
+    )]
+    OutputOfExecute { line: usize },
 }
 
-/// Reads the replicas of each partition from a file, or from the whole output of `--generate`.
-pub fn read_reassignment(
-    text: &str,
-) -> Result<BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>, ReassignmentFileError> {
+/// Returns the request that a file stands for, or the whole output of `--generate`.
+pub fn read_reassignment(text: &str) -> Result<ChangeRequest, ReassignmentFileError> {
+    if text.contains(ROLLBACK_ADVICE)
+        && let Some(index) = text.lines().position(|line| line.starts_with('{'))
+    {
+        return Err(ReassignmentFileError::OutputOfExecute { line: index + 1 });
+    }
+
     let text = text
         .split_once(PROPOSAL_TITLE)
         .map_or(text, |(_present, proposed)| proposed);
@@ -78,6 +91,7 @@ pub fn read_reassignment(
     }
 
     let mut topics: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> = BTreeMap::new();
+    let mut named_dirs = BTreeSet::new();
     for entry in file.partitions {
         let Entry {
             topic,
@@ -85,9 +99,11 @@ pub fn read_reassignment(
             replicas,
             log_dirs,
         } = entry;
-        if log_dirs.iter().any(|dir| dir != ANY_DIRECTORY) {
-            return Err(ReassignmentFileError::LogDirectory { topic, partition });
+        if !log_dirs.is_empty() && log_dirs.len() != replicas.len() {
+            return Err(ReassignmentFileError::LogDirectories { topic, partition });
         }
+        let dirs = replicas.iter().copied().zip(log_dirs);
+        named_dirs.extend(dirs.filter(|(_, dir)| dir != ANY_DIRECTORY));
 
         let partitions = topics.entry(topic.parse()?).or_default();
         if partitions.insert(partition, replicas).is_some() {
@@ -95,7 +111,10 @@ pub fn read_reassignment(
         }
     }
 
-    Ok(topics)
+    Ok(ChangeRequest::Reassign {
+        replicas: topics,
+        log_dirs: named_dirs,
+    })
 }
 
 /// Returns the new replicas of a plan. `kafka-reassign-partitions --execute` accepts the file.
@@ -142,10 +161,22 @@ mod tests {
             entry(2)
         );
 
-        let read = read_reassignment(&output).unwrap();
         assert_eq!(
-            read.values().flat_map(BTreeMap::values).collect::<Vec<_>>(),
-            [&[BrokerId(2)]]
+            read_reassignment(&output).unwrap(),
+            read_reassignment(&entry(2)).unwrap()
+        );
+
+        let executed = format!(
+            "Current partition replica assignment\n\n{}\n\n{ROLLBACK_ADVICE}\n",
+            entry(1)
+        );
+        let executed = read_reassignment(&executed);
+        assert!(
+            matches!(
+                executed,
+                Err(ReassignmentFileError::OutputOfExecute { line: 3 })
+            ),
+            "{executed:?}"
         );
 
         let topics = read_reassignment(r#"{"topics":[{"topic":"a"}],"version":1}"#);

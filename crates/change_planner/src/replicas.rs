@@ -333,6 +333,28 @@ impl Planner<'_> {
         plan.warnings.extend(warnings);
         Ok(plan)
     }
+
+    /// Refuses a log directory that is not the only one of its broker, because Kafka chooses among
+    /// several. The rollback files of newer releases name the directory of each replica.
+    pub(super) fn check_log_dirs(
+        &self,
+        named: &BTreeSet<(BrokerId, String)>,
+    ) -> Result<(), ChangeRefusal> {
+        for (broker, path) in named {
+            let known = self.cluster.readings.log_dirs.get(broker);
+            let known = known.ok_or(ChangeRefusal::ClusterUnknown)?;
+            if !matches!(known.dirs(), [only] if only.path == *path) {
+                return Err(ChangeRefusal::InvalidValue {
+                    name: format!("log_dirs of {broker}"),
+                    value: path.clone(),
+                    allowed: "\"any\", or the broker's only log directory, because Tanist cannot \
+                              choose one"
+                        .to_owned(),
+                });
+            }
+        }
+        Ok(())
+    }
 }
 
 fn replica_changes(balance: Balance) -> impl Iterator<Item = ReplicaChange> {

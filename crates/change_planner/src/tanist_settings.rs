@@ -10,6 +10,7 @@ use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::change::Change;
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::basics::risk::Risk;
+use tanist_model::basics::units::{SizeError, parse_duration, parse_rate};
 use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ChangeWarning};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
@@ -19,7 +20,6 @@ use tanist_model::settings::changeable::{
 };
 use tanist_model::settings::definition::Setting;
 use tanist_model::settings::people::PersonSetting;
-use tanist_model::settings::topic::parse_bytes;
 
 /// The name of the setting for the mode.
 pub const MODE: &str = "act.mode";
@@ -192,7 +192,10 @@ fn set(policy: &mut Policy, name: &str, text: &str) -> Result<(), String> {
         .find(|entry| entry.name == name)
         .ok_or_else(String::new)?;
     let allowed = allowed(entry);
-    entry.set(written).map_err(|_error| allowed)
+    entry.set(written).map_err(|_error| match parse_rate(text) {
+        Err(doubt @ SizeError::MaybeBits) => doubt.to_string(),
+        Ok(_) | Err(SizeError::NoSize) => allowed,
+    })
 }
 
 fn allowed(setting: &Setting<'_>) -> String {
@@ -244,13 +247,11 @@ fn amount(value: &str) -> u128 {
             FastFailover::Always => 2,
         };
     }
-    if let Ok(span) = humantime::parse_duration(value) {
+    if let Ok(span) = parse_duration(value) {
         return span.as_millis();
     }
 
-    parse_bytes(value)
-        .and_then(|bytes| u128::try_from(bytes).ok())
-        .unwrap_or(0)
+    parse_rate(value).map_or(0, u128::from)
 }
 
 #[cfg(test)]

@@ -552,6 +552,12 @@ fn settings_are_checked_and_their_risk_is_known() {
         "#]],
     );
 
+    let plan = Cluster::parse(cluster).plan(&setting("retention.ms", Some("1d")));
+    assert_eq!(
+        plan.unwrap().preview.old_default.as_deref(),
+        Some("604800000")
+    );
+
     check_refusal(
         cluster,
         &setting("retention.ms", Some("7d")),
@@ -1143,12 +1149,30 @@ fn balanced_leaders_move_no_data() {
 }
 
 #[test]
+fn rollback_file_may_name_the_only_log_directory() {
+    let cluster = Cluster::parse(SMALL);
+    let plan = |dir: &str| {
+        let entry = serde_json::json!(
+            {"topic": "t1", "partition": 0, "replicas": [4, 2], "log_dirs": [dir, "any"]}
+        );
+        let file = format!(r#"{{"partitions":[{entry}]}}"#);
+        cluster
+            .plan(&read_reassignment(&file).unwrap())
+            .map(|plan| plan.steps)
+    };
+
+    let only = &cluster.readings.log_dirs[&BrokerId(4)].dirs()[0].path;
+    assert_eq!(plan(only).unwrap(), plan("any").unwrap());
+    assert!(
+        matches!(plan("/other"), Err(ChangeRefusal::InvalidValue { value, .. }) if value == "/other")
+    );
+}
+
+#[test]
 fn reassignment_file_is_read_and_written() {
     let text = r#"{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[4,2],"log_dirs":["any","any"]},
         {"topic":"t1","partition":2,"replicas":[3,1]}]}"#;
-    let request = ChangeRequest::Reassign {
-        replicas: read_reassignment(text).unwrap(),
-    };
+    let request = read_reassignment(text).unwrap();
     let cluster = Cluster::parse(SMALL);
     let plan = cluster.plan(&request);
     expect![[r#"
@@ -1173,7 +1197,7 @@ fn reassignment_file_is_read_and_written() {
         error("{}"),
         error(r#"{"version":2,"partitions":[]}"#),
         error(&text.replace("\"partition\":2", "\"partition\":0")),
-        error(&text.replace("[\"any\"", "[\"/data\"")),
+        error(&text.replace("[\"any\",", "[")),
         error(&text.replace("\"t1\"", "\"t 1\"")),
     ];
 
@@ -1181,7 +1205,7 @@ fn reassignment_file_is_read_and_written() {
         this is not the JSON of kafka-reassign-partitions: missing field `partitions`
         version 2 of the file format is unknown: Tanist reads version 1
         t1-0 is listed twice: remove one of the entries
-        t1-0 names a log directory, which Tanist cannot choose: write "any" or remove log_dirs
+        t1-0 does not have one entry in log_dirs for each replica: correct or remove log_dirs
         "t 1" is not the name of a topic"#]]
     .assert_eq(&errors.join("\n"));
     let refusals = [
@@ -1190,11 +1214,7 @@ fn reassignment_file_is_read_and_written() {
         text.replace(":2,", ":8,"),
     ];
 
-    let refusal = |text: &String| {
-        show(cluster.plan(&ChangeRequest::Reassign {
-            replicas: read_reassignment(text).unwrap(),
-        }))
-    };
+    let refusal = |text: &String| show(cluster.plan(&read_reassignment(text).unwrap()));
     expect![[r#"
         refused: InvalidReplicas { topic: TopicName("t1"), number: 0 }
 

@@ -12,16 +12,19 @@
 mod acls;
 mod admin;
 mod api;
+mod certificates;
 mod cluster;
 mod connection;
 mod error;
 pub mod fake_broker;
 mod fetch;
 mod groups;
+mod kerberos;
 mod leader_epochs;
 mod link;
 mod log_dirs;
 mod metadata;
+mod oauth;
 mod offsets;
 mod quorum;
 pub mod reader;
@@ -29,12 +32,14 @@ mod reassignments;
 mod sasl;
 mod security;
 mod tls;
-mod token;
+mod tokens;
 mod topics;
 mod traffic;
 mod transport;
 mod versions;
 
+#[cfg(test)]
+mod certificate_tests;
 #[cfg(test)]
 mod decoding_tests;
 #[cfg(test)]
@@ -53,8 +58,10 @@ pub use connection::{Connection, Decoded, Decoder, Options, Response};
 pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};
 pub use fetch::{ReplicaEpochEnd, ReplicaTransactions};
 pub use groups::{Commits, GroupProtocol, ListedGroup, Members, PerGroup};
+pub use kerberos::KerberosOptions;
 pub use log_dirs::{HostedReplica, LogDir};
 pub use metadata::{BrokerNode, MetadataView, PartitionView, TopicFilter, TopicView};
+pub use oauth::{ClientEncoding, TokenOptions};
 pub use offsets::{EndOffset, FoundRecord, LogPoint, ReplicaSide};
 pub use quorum::{Quorum, QuorumNode, QuorumReplica};
 pub use reader::Malformed;
@@ -65,7 +72,7 @@ pub use security::{
 };
 pub use tanist_kafka_operations::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
-pub use token::{ClientEncoding, TokenOptions};
+pub use tokens::Issuer;
 pub use traffic::Traffic;
 pub use transport::Endpoint;
 pub use versions::Features;

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use anyhow::{Context as _, bail, ensure};
 use tanist_platform::clock;
@@ -14,6 +14,8 @@ use tanist_platform::clock;
 use crate::properties::{Library, translate};
 use crate::writer::POLL_TIMEOUT;
 use crate::{Activity, MeasureError, Measurement, Options, PAUSE_MIN, Pause, Report};
+use tanist_model::basics::units::parse_duration;
+use tanist_platform::text_file;
 
 /// Measure how long an application pauses while you break something in Kafka, and what it loses
 #[derive(Debug, clap::Parser)]
@@ -32,7 +34,7 @@ pub struct Arguments {
     #[arg(long, value_enum, default_value = "java")]
     client: Library,
     /// End after this time, such as 2m, instead of at Ctrl-C
-    #[arg(long, value_parser = humantime::parse_duration)]
+    #[arg(long, value_parser = parse_duration)]
     duration: Option<Duration>,
     /// Leave out transactions
     #[arg(long)]
@@ -140,9 +142,9 @@ pub fn print_report(report: &Report, out: &mut impl Write) -> io::Result<bool> {
 
 fn read_options(arguments: &Arguments, out: &mut impl Write) -> anyhow::Result<Options> {
     let content = match &arguments.command_config {
-        Some(path) => fs::read(path)
+        Some(path) => text_file::read(path)
             .with_context(|| format!("cannot read {} (check --command-config)", path.display()))?,
-        None => Vec::new(),
+        None => String::new(),
     };
     let translated =
         translate(&content, arguments.client).context("cannot use --command-config")?;

@@ -74,12 +74,8 @@ pub struct Translated {
 }
 
 /// Reads the content of a properties file, and the key stores that it names.
-pub fn translate(content: &[u8], library: Library) -> Result<Translated, ImportError> {
-    let sources = Sources {
-        file: &|path| std::fs::read(path),
-        variable: &|name| std::env::var_os(name)?.into_string().ok(),
-    };
-    let properties = for_librdkafka(content, &sources)?;
+pub fn translate(text: &str, library: Library) -> Result<Translated, ImportError> {
+    let properties = for_librdkafka(text, &Sources::MACHINE)?;
 
     let mut names = BTreeMap::from(ALIASES);
     let defaults: &[(&str, &str)] = match library {

@@ -12,3 +12,4 @@ pub mod pairs;
 pub mod risk;
 pub mod similar;
 pub mod time;
+pub mod units;

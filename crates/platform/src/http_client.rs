@@ -1,28 +1,33 @@
 //! What all HTTP clients of Tanist have in common.
 
-use reqwest::{Client, ClientBuilder, Response, redirect, retry};
+use std::io;
+
+use reqwest::{Certificate, Client, ClientBuilder, Response, redirect, retry};
 
 /// Returns a builder for requests to `url`. Requests carry secrets and may change something, so the
 /// client follows no redirect and repeats nothing by itself.
+///
+/// Only HTTPS goes through the proxy of the environment, which could read plain HTTP.
 pub fn http_client(url: &str) -> ClientBuilder {
-    install_ring();
     let builder = Client::builder()
         .user_agent(concat!("tanist/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
         .retry(retry::never())
         .referer(false);
-    // Load no root certificates for plain HTTP, so that it also works on machines that have none.
-    if url.starts_with("http:") {
-        builder.tls_certs_only([])
-    } else {
-        builder
+    if url.to_ascii_lowercase().starts_with("https:") {
+        return builder;
     }
+
+    // Load no root certificates for plain HTTP, so that it also works on machines that have none.
+    builder.no_proxy().tls_certs_only([])
 }
 
-/// Installs ring as the TLS provider of this process, unless there is one already.
-pub fn install_ring() {
-    // It fails only if there is a provider already.
-    let _ = crate::tls::crypto_provider().install_default();
+/// Returns the certificates in the text of a PEM file. Fails if it has none.
+pub fn authorities(pem: String) -> io::Result<Vec<Certificate>> {
+    Certificate::from_pem_bundle(pem.as_bytes())
+        .ok()
+        .filter(|certificates| !certificates.is_empty())
+        .ok_or_else(|| io::Error::other("the file contains no certificate in PEM format"))
 }
 
 /// Reads the body of a response, but stops soon after `bytes_max`.

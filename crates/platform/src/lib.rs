@@ -5,5 +5,6 @@ pub mod clock;
 pub mod critical_task;
 pub mod http_client;
 pub mod log_queue;
+pub mod text_file;
 pub mod thread_priority;
 pub mod tls;

@@ -49,9 +49,7 @@ pub use kafka::acls::{acls, recovery_permission_hint};
 pub use kafka::probe_errors::{hidden_by_kafka, probe_error_line};
 
 pub use answer::status::{node_list, node_role};
-pub use audit::why::{
-    MINUTE_MS, ReadFrom, add_missing_leader, last_second_ms, moment_ms, why, why_unknown,
-};
+pub use audit::why::{MINUTE_MS, ReadFrom, add_missing_leader, moment_ms, why, why_unknown};
 pub use kafka::timeouts::timeout_advice;
 
 /// How text is laid out.

@@ -467,6 +467,7 @@ fn reorder(brokers: [i32; 3]) -> ChangeRequest {
     let partitions = [(1, brokers.map(BrokerId).into())].into();
     ChangeRequest::Reassign {
         replicas: [("clicks".parse().unwrap(), partitions)].into(),
+        log_dirs: [].into(),
     }
 }
 

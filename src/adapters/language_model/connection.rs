@@ -5,7 +5,7 @@
 //! and logs what it cannot read. Its own configuration reads environment variables.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use async_openai::Client;
@@ -17,7 +17,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use reqwest::header::{
     AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER,
 };
-use reqwest::{Body, Certificate, Response};
+use reqwest::{Body, Response};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Map, Value};
 use tokio::sync::watch;
@@ -30,7 +30,8 @@ use super::{chat_completions, responses};
 use tanist_model::failover::review::NoReview;
 use tanist_model::operator::chat::ModelTurn;
 use tanist_model::settings::model_api::ModelApi;
-use tanist_platform::http_client::{http_client, read_body};
+use tanist_platform::http_client::{authorities, http_client, read_body};
+use tanist_platform::text_file;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -96,7 +97,7 @@ impl Connection {
     /// Checks the options and their files, without sending anything.
     pub(super) fn new(options: ModelOptions) -> Result<Self, ModelError> {
         if let Some(path) = &options.key_file {
-            std::fs::read_to_string(path)
+            text_file::read(path)
                 .and_then(parse_key)
                 .map_err(|error| ModelError::Key(path.clone(), error))?;
         }
@@ -109,12 +110,10 @@ impl Connection {
             None => AUTHORIZATION,
         };
 
-        // As with alerts, only encrypted requests go through the proxy of the environment.
         let mut http = http_client(&options.base_url).connect_timeout(CONNECT_TIMEOUT);
-        if !options.base_url.starts_with("https:") {
-            http = http.no_proxy();
-        } else if let Some(path) = &options.tls_ca {
-            let authorities = read_certificates(path)
+        if let Some(path) = &options.tls_ca {
+            let authorities = text_file::read(path)
+                .and_then(authorities)
                 .map_err(|error| ModelError::Authority(path.clone(), error))?;
             http = http.tls_certs_merge(authorities);
         }
@@ -136,7 +135,7 @@ impl Connection {
     ) -> Result<Answer, CallError> {
         let api = self.options.api();
         let key = match (&self.options.key_file, &self.options.key) {
-            (Some(path), _) => tokio::fs::read_to_string(path)
+            (Some(path), _) => text_file::read_async(path)
                 .await
                 .and_then(parse_key)
                 .map_err(|error| CallError::new(NoReview::KeyUnusable, error.to_string()))?,
@@ -192,13 +191,6 @@ fn parse_key(text: String) -> io::Result<SecretString> {
         ));
     }
     Ok(key.into())
-}
-
-fn read_certificates(path: &Path) -> io::Result<Vec<Certificate>> {
-    Certificate::from_pem_bundle(&std::fs::read(path)?)
-        .ok()
-        .filter(|certificates| !certificates.is_empty())
-        .ok_or_else(|| io::Error::other("the file contains no certificate in PEM format"))
 }
 
 async fn exchange(

@@ -1,22 +1,17 @@
 //! Gives the language model the exam of `tanist doctor`.
 
-use std::time::Duration;
-
 use serde_json::Value;
 
 use super::LanguageModel;
 use super::answer::text_at;
 use super::prompt::{Prompt, ToolUse, background};
 use crate::ports::Reviewer as _;
+use tanist_model::failover::review::REVIEW_TIME_MAX;
 use tanist_model::failover::review::exam::{ExamResult, UNANSWERED_MAX};
 use tanist_model::failover::review::{ModelFailure, NoReview, ReviewAnswer};
 use tanist_model::operator::chat::{CALLS_MAX, ChatMessage, ToolCall};
 use tanist_platform::clock;
 use tanist_review::exam::{ChatQuestion, ExamQuestion, LATER_RESULT, chat_questions};
-
-/// How long the model may take for one question. No plan waits longer for its review
-/// (`llm.timeout`).
-const ANSWER_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Returns the questions of the exam. Each bad plan has a similar good one, so that a model cannot
 /// pass by always giving the same answer.
@@ -38,7 +33,7 @@ impl LanguageModel {
         let mut result = ExamResult::default();
         for (done, question) in questions.iter().enumerate() {
             progress(done, questions.len() + 1);
-            let review = self.review(&question.brief, ANSWER_TIMEOUT).await;
+            let review = self.review(&question.brief, REVIEW_TIME_MAX).await;
             match review.answer {
                 ReviewAnswer::NoReview(NoReview::Truncated) => result.cut += 1,
                 ReviewAnswer::NoReview(NoReview::Filtered) => result.filtered += 1,

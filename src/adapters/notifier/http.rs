@@ -9,14 +9,18 @@ use reqwest::header::{
 use reqwest::{Certificate, Client, Method, Url};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value as Json;
-use tanist_platform::http_client::{http_client, read_body, root_cause};
+use tanist_platform::http_client::{authorities, http_client, read_body, root_cause};
+use tanist_platform::text_file;
 
 /// How long a receiver may take to respond. After that, it is unknown whether the message arrived,
 /// and it is sent again.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-const SECRET_BYTES_MAX: u64 = 8 * 1024;
-const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+const SECRET_BYTES_MAX: usize = 8 * 1024;
+
+/// The largest response is the list of silences. Alertmanager keeps expired ones for five days, and
+/// each has about 500 bytes.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// An error message contains at most this much of a response.
 const QUOTED_CHARS_MAX: usize = 200;
@@ -33,10 +37,10 @@ pub enum DeliveryError {
         #[source]
         source: std::io::Error,
     },
-    #[error("{} {problem}", path.display())]
-    Secret {
+    #[error("cannot use {} ({problem}): correct the file or its path", path.display())]
+    Content {
         path: PathBuf,
-        problem: &'static str,
+        problem: std::io::Error,
     },
     #[error(
         "the address is not an https:// URL (http:// is only allowed on this machine, and for an \
@@ -177,50 +181,39 @@ async fn connect(
             Some(path) => builder.tls_certs_merge(certificates(path).await?),
             None => builder,
         },
-        "http" if !is_secret || is_loopback(&url) => builder.no_proxy(),
+        "http" if !is_secret || is_loopback(&url) => builder,
         _ => return Err(DeliveryError::Url),
     };
     Ok((url, builder.build().map_err(DeliveryError::Certificates)?))
 }
 
 async fn certificates(path: &Path) -> Result<Vec<Certificate>, DeliveryError> {
-    let source = |source| DeliveryError::File {
-        path: path.to_owned(),
-        source,
-    };
-    let text = tokio::fs::read(path).await.map_err(source)?;
-    let problem = "contains no certificate in PEM format";
-    let found = Certificate::from_pem_bundle(&text)
-        .ok()
-        .filter(|certificates| !certificates.is_empty());
-    found.ok_or_else(|| DeliveryError::Secret {
-        path: path.to_owned(),
-        problem,
-    })
+    read_file(path, authorities).await
 }
 
 /// Reads a secret from its file, without white space around it. It is read for each message, so
 /// that a new one needs no restart.
 pub(super) async fn read_secret(path: &Path) -> Result<SecretString, DeliveryError> {
-    let file = |source| DeliveryError::File {
-        path: path.to_owned(),
-        source,
-    };
-    let bad = |problem| DeliveryError::Secret {
-        path: path.to_owned(),
-        problem,
-    };
-    if tokio::fs::metadata(path).await.map_err(file)?.len() > SECRET_BYTES_MAX {
-        return Err(bad("is too large to be a secret: check the path"));
-    }
-
-    let text = tokio::fs::read_to_string(path).await.map_err(file)?;
-    match text.trim() {
-        "" => Err(bad("is empty: write the secret into it")),
-        text if text.contains(char::is_control) => {
-            Err(bad("must contain only the secret, in one line"))
+    read_file(path, |text| {
+        let secret = text_file::secret(&text)?.trim();
+        if secret.len() > SECRET_BYTES_MAX || secret.contains(char::is_control) {
+            return Err(std::io::Error::other(
+                "it is too large to be a secret, or has control characters",
+            ));
         }
-        text => Ok(SecretString::from(text.to_owned())),
+        Ok(secret.into())
+    })
+    .await
+}
+
+async fn read_file<T>(
+    path: &Path,
+    parse: impl FnOnce(String) -> std::io::Result<T>,
+) -> Result<T, DeliveryError> {
+    let path = path.to_owned();
+    match text_file::read_async(&path).await {
+        Ok(text) => parse(text).map_err(|problem| DeliveryError::Content { path, problem }),
+        Err(source) => Err(DeliveryError::File { path, source }),
     }
 }
 
@@ -309,7 +302,6 @@ mod tests {
 
     #[tokio::test]
     async fn secrets_need_https_except_on_this_machine() {
-        tanist_platform::http_client::install_ring();
         for url in [
             "http://alerts.example/",
             "http://10.0.0.7:9093",

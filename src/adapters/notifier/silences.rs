@@ -147,7 +147,15 @@ impl Alertmanager<'_> {
 
     /// Returns the silences that Tanist has created for this cluster and that are in force.
     async fn existing(&self) -> Result<Vec<Silence>, DeliveryError> {
-        let response = self.call(Method::GET, "silences", None).await?;
+        // Without a filter, Alertmanager returns the silences of all teams.
+        let query = form_urlencoded::Serializer::new(String::new())
+            .append_pair(
+                "filter",
+                &format!("cluster={}", json!(self.options.cluster)),
+            )
+            .finish();
+        let path = format!("silences?{query}");
+        let response = self.call(Method::GET, &path, None).await?;
         let all: Vec<Silence> =
             serde_json::from_str(&response).map_err(|error| DeliveryError::Failed {
                 host: self.url.to_owned(),

@@ -2,7 +2,6 @@
 //! certificates, and each certificate has the DNS name `node-<id>`.
 
 use std::error::Error;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +24,7 @@ use super::handshake::{Reason, Refusal, RefusedBy};
 use crate::adapters::reloadable::Reloadable;
 use tanist_model::basics::ids::NodeId;
 use tanist_platform::clock;
+use tanist_platform::text_file;
 
 /// The PEM files that the settings `node.tls` name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -284,8 +284,10 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|source| TlsError::Unreadable {
-        path: path.to_owned(),
-        source,
-    })
+    text_file::read(path)
+        .map(String::into_bytes)
+        .map_err(|source| TlsError::Unreadable {
+            path: path.to_owned(),
+            source,
+        })
 }

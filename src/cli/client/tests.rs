@@ -62,6 +62,7 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
         provider: None,
         sessions: Sessions::default(),
         start_token: None,
+        public_url: None,
     };
 
     tokio::spawn(server.serve(|_| async { Ok(Bytes::new()) }, routes(site, answer, access)));

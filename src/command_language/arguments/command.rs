@@ -22,6 +22,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use crate::command_language::address::{ApiAddress, TlsFiles};
 use crate::command_language::restart::RestartCall;
 use crate::command_language::simulate::Simulation;
+use tanist_model::basics::units::parse_duration;
 
 /// The arguments of `tanist watch`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -218,7 +219,7 @@ pub enum Query {
 pub(in crate::command_language) struct WaitArguments {
     /// Wait up to this long until the change is done, for example 2h (exit status 0 means that its
     /// goal holds)
-    #[arg(long, global = true, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
 }
 

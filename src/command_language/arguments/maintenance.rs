@@ -6,6 +6,7 @@ use clap::Subcommand;
 
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::input::Reason;
+use tanist_model::basics::units::parse_duration;
 use tanist_model::failover::maintenance::MAINTENANCE_MAX;
 use tanist_model::operator::request::RequestBody;
 
@@ -36,8 +37,7 @@ pub(super) enum MaintenanceArguments {
 }
 
 fn maintenance_time(text: &str) -> Result<Duration, String> {
-    let time =
-        humantime::parse_duration(text).map_err(|error| format!("{error}; for example: 2h"))?;
+    let time = parse_duration(text).map_err(|error| format!("{error}; for example: 2h"))?;
     let is_valid = (Duration::from_secs(60)..=MAINTENANCE_MAX).contains(&time);
     is_valid
         .then_some(time)

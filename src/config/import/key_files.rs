@@ -7,6 +7,9 @@ use base64::prelude::BASE64_STANDARD;
 use jks::KeyStoreError;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 
+use super::encrypted_key;
+use tanist_platform::text_file;
+
 /// The first bytes of Java's own formats.
 const JKS: [u8; 4] = [0xFE, 0xED, 0xFE, 0xED];
 const JCEKS: [u8; 4] = [0xCE; 4];
@@ -19,7 +22,7 @@ const PRIVATE_KEY: &str = "PRIVATE KEY";
 const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
 
 /// A certificate or a key, as in a PEM file.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Block {
     label: String,
     der: Vec<u8>,
@@ -54,6 +57,7 @@ pub(super) fn read_store(
             password.property
         )
     };
+    let text = text_file::decode(content);
     if content.starts_with(&JKS) {
         let store = open_jks(content, &password.value)
             .map_err(|error| refused(&jks_problem(error), password))?;
@@ -65,8 +69,8 @@ pub(super) fn read_store(
              -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, \
              and set {key} to {path}.p12"
         ))
-    } else if content.windows(11).any(|text| text == b"-----BEGIN ") {
-        Ok(parse_pem(&String::from_utf8_lossy(content)))
+    } else if text.contains("-----BEGIN ") {
+        Ok(parse_pem(&text))
     } else if content.first() == Some(&ASN1_SEQUENCE) {
         let open = if wanted == Wanted::TrustedCertificates {
             trusted_certificates
@@ -218,17 +222,27 @@ pub(super) fn certificates(origin: &str, blocks: &[Block]) -> Result<(String, St
     ))
 }
 
-/// Returns the private key as a PEM file.
-pub(super) fn private_key(origin: &str, blocks: &[Block]) -> Result<String, String> {
+/// Returns the private key as a PEM file that is not encrypted.
+pub(super) fn private_key(
+    origin: &str,
+    blocks: &[Block],
+    password: &Password,
+) -> Result<String, String> {
     match blocks
         .iter()
         .find(|block| block.label.ends_with(PRIVATE_KEY))
     {
-        Some(key) if key.label == ENCRYPTED_KEY => Err(format!(
-            "the private key in {origin} is encrypted, which Tanist cannot read: decrypt it by \
-             `openssl pkey -in FILE -out new.key`, and name new.key in ssl.key.location and the \
-             file with the certificate in ssl.certificate.location"
-        )),
+        Some(key) if key.label == ENCRYPTED_KEY => {
+            encrypted_key::decrypt(&key.der, &password.value)
+                .map(|der| Block::new(PRIVATE_KEY, &der).to_pem())
+                .ok_or_else(|| {
+                    format!(
+                        "cannot decrypt the private key in {origin}: correct {}. If that is right, \
+                     convert the key with `openssl pkcs8 -topk8 -in FILE -out new.key`",
+                        password.property
+                    )
+                })
+        }
         Some(key) if key.der.is_empty() => Err(format!(
             "{origin} contains a damaged private key: copy it again"
         )),

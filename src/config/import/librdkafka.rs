@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tanist_model::kafka::authentication::SaslMechanism;
 
-use super::{Import, ImportError, Sources, read_values};
+use super::{Import, ImportError, Sources};
 
 /// The properties of a client. They contain secrets.
 pub struct ClientProperties {
@@ -17,17 +17,16 @@ pub struct ClientProperties {
 }
 
 /// Converts the properties for TLS and SASL. Writes no file.
-pub fn for_librdkafka(
-    content: &[u8],
-    sources: &Sources<'_>,
-) -> Result<ClientProperties, ImportError> {
-    let values = read_values(content, sources).map_err(|problems| ImportError { problems })?;
-    let mut import = Import::new(values, sources, Path::new(""));
+pub fn for_librdkafka(text: &str, sources: &Sources<'_>) -> Result<ClientProperties, ImportError> {
+    let mut import = Import::new(text, sources, Path::new(""))?;
     let listener = import.security();
-    if listener.sasl_mechanism == Some(SaslMechanism::OauthBearer) {
-        let problem = "tanist-measure does not support OAUTHBEARER: authenticate with SCRAM, PLAIN \
-                       or a certificate";
-        import.problems = vec![problem.to_owned()];
+    if let Some(mechanism @ (SaslMechanism::OauthBearer | SaslMechanism::Gssapi)) =
+        listener.sasl_mechanism
+    {
+        import.problems = vec![format!(
+            "tanist-measure does not support {}: authenticate with SCRAM, PLAIN or a certificate",
+            mechanism.name()
+        )];
     }
     if !import.problems.is_empty() {
         return Err(ImportError {

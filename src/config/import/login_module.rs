@@ -2,23 +2,22 @@
 
 use std::collections::BTreeMap;
 
-const KNOWN_CLASSES: [&str; 3] = [
+const KNOWN_CLASSES: [&str; 4] = [
     "PlainLoginModule",
     "ScramLoginModule",
     "OAuthBearerLoginModule",
+    "Krb5LoginModule",
 ];
 
-/// The options that Tanist accepts in a login module. An entry that ends with `_` or `.` is a
-/// prefix, and matches every option that begins with it.
-const KNOWN_OPTIONS: [&str; 8] = [
+/// The options that an error may name. Any other word can be a part of a password.
+const NAMED_OPTIONS: [&str; 7] = [
     "username",
     "password",
-    "tokenauth",
     "clientId",
     "clientSecret",
     "scope",
-    "extension_",
-    "ssl.",
+    "principal",
+    "keyTab",
 ];
 
 /// The options of a login module, by their names.
@@ -41,8 +40,7 @@ pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
     let invalid = |place: &str| {
         format!(
             "sasl.jaas.config is not valid after \"{place}\": write CLASS required \
-             username=\"USER\" password=\"PASSWORD\"; with quotation marks around each value, and \
-             remove options that Tanist does not know"
+             username=\"USER\" password=\"PASSWORD\"; with quotation marks around each value"
         )
     };
     let mut tokens = tokens(text).into_iter();
@@ -60,13 +58,10 @@ pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
     loop {
         match tokens.next() {
             Some(Token::Word(name)) => {
-                let is_known = |known: &&&str| {
-                    name == **known || known.ends_with(['_', '.']) && name.starts_with(**known)
-                };
-                place = KNOWN_OPTIONS
-                    .iter()
-                    .find(is_known)
-                    .ok_or_else(|| invalid(place))?;
+                place = NAMED_OPTIONS
+                    .into_iter()
+                    .find(|known| *known == name)
+                    .unwrap_or(place);
                 let (Some(Token::Equals), Some(Token::Word(value))) =
                     (tokens.next(), tokens.next())
                 else {
@@ -92,6 +87,12 @@ fn check_class(class: &str) -> Result<(), String> {
     if KNOWN_CLASSES.contains(&name) {
         return Ok(());
     }
+
+    let name = if name.ends_with("LoginModule") {
+        name
+    } else {
+        "a class"
+    };
     Err(format!(
         "sasl.jaas.config uses {name}, which Tanist does not support: use one of {}",
         KNOWN_CLASSES.join(", ")
@@ -107,8 +108,10 @@ fn tokens(text: &str) -> Vec<Token> {
             '=' => Token::Equals,
             ';' => Token::Semicolon,
             '"' | '\'' => quoted(letter, &mut letters).map_or(Token::Invalid, Token::Word),
-            // For Kafka, a comment begins here.
-            '/' => Token::Invalid,
+            '/' => {
+                skip_comment(&mut letters);
+                continue;
+            }
             _ if letter.is_whitespace() => continue,
             _ => {
                 let mut word = String::from(letter);
@@ -126,6 +129,21 @@ fn tokens(text: &str) -> Vec<Token> {
     }
 
     tokens
+}
+
+/// Skips the rest of a comment. For Kafka, any slash begins one.
+fn skip_comment(letters: &mut impl Iterator<Item = char>) {
+    let mut comment = String::new();
+    for letter in letters {
+        comment.push(letter);
+        let has_ended = match comment.strip_prefix('*') {
+            Some(block) => block.ends_with("*/"),
+            None => letter == '\n',
+        };
+        if has_ended {
+            return;
+        }
+    }
 }
 
 /// Returns the text up to the closing quote.
@@ -153,8 +171,9 @@ mod tests {
 
     #[test]
     fn quoted_options_can_contain_any_character() {
-        let module =
-            parse(r#"a.PlainLoginModule required username=tanist password="a\"b;c=d\\ /'";"#);
+        let module = parse(
+            r#"a.PlainLoginModule required /* a/b */ username=tanist password="a\"b;c=d\\ /'";"#,
+        );
         let options = module.unwrap();
         assert_eq!(
             (options["username"].as_str(), options["password"].as_str()),
@@ -167,7 +186,6 @@ mod tests {
         for value in [
             "se;cret;",
             "se cret;",
-            "se cret=x;",
             "se/cret;",
             "se'cret';",
             "se=cret;",

@@ -1,6 +1,8 @@
 //! Tests imports with the files in `tests/fixtures/client_properties`. Their password is
 //! "changeit".
 
+use tanist_model::kafka::authentication::SaslMechanism;
+
 use super::*;
 
 /// A certificate and its key.
@@ -25,17 +27,25 @@ kafka.brokers_security.sasl.user = "tanist"
 kafka.brokers_security.sasl.password_file = "/etc/tanist/kafka.password"
 "#;
 
+const PROVIDERS: &str = "config.providers=e, f,d,vault
+config.providers.e.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+config.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider
+config.providers.d.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
+config.providers.vault.class=com.example.VaultProvider
+";
+
 fn run(text: &str) -> Result<Imported, ImportError> {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/client_properties");
     let file = |path: &Path| match path.to_str() {
-        Some("secrets.properties") => Ok(b"password=from-file\n".to_vec()),
+        Some("secrets.properties") => Ok(b"sasl_password=from-file\n".to_vec()),
+        Some("secrets/password") => Ok(b"from-folder\n".to_vec()),
         Some("cut.jks") => Ok(vec![0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2]),
         Some("old.jceks") => Ok(vec![0xCE, 0xCE, 0xCE, 0xCE, 0, 0, 0, 2]),
         _ => std::fs::read(fixtures.join(path)),
     };
     let variable = |name: &str| (name == "KAFKA_USER").then(|| "tanist".to_owned());
     import(
-        text.as_bytes(),
+        &text_file::decode(text.as_bytes()),
         Path::new("/etc/tanist"),
         &Sources {
             file: &file,
@@ -143,8 +153,10 @@ fn certificate_on_one_line_is_accepted() {
 
 #[test]
 fn references_are_replaced_by_their_values() {
-    let credentials =
-        "sasl.username=${env:KAFKA_USER}\nsasl.password=${file:secrets.properties:password}\n";
+    let credentials = format!(
+        "{PROVIDERS}sasl.username=${{e:KAFKA_USER}}\n\
+         sasl.password=${{f:secrets.properties:sasl_password}}\n"
+    );
     let imported = run(&format!(
         "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n{credentials}"
     ))
@@ -193,8 +205,8 @@ fn values_that_would_be_cut_or_changed_are_refused() {
         "after \"password\"",
     );
     refused_with_sasl(
-        "sasl.mechanism=PLAIN\nsasl.username=u\nsasl.password=p\u{fc}",
-        "line 4 contains a letter",
+        "sasl.mechanism=PLAIN\nsasl.jaas.config=a.PlainLoginModule required password=p\u{fc};",
+        "sasl.jaas.config contains a letter",
     );
 
     let url = "sasl.oauthbearer.token.endpoint.url=https://a/b";
@@ -219,7 +231,7 @@ fn values_that_would_be_cut_or_changed_are_refused() {
 fn unsupported_authentication_is_explained() {
     let check =
         |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
-    check("", "Kerberos");
+    check("", "needs a principal and its keytab");
     check("sasl.mechanism=AWS_MSK_IAM", "port 9096");
     check(
         "sasl.mechanism=PLAIN\nsasl.login.callback.handler.class=com.example.Vault",
@@ -236,8 +248,8 @@ fn unsupported_authentication_is_explained() {
         "user name or the password is missing",
     );
     check(
-        "sasl.mechanism=PLAIN\nsasl.password=${vault:kafka:password}",
-        "config provider \"vault\"",
+        &format!("{PROVIDERS}sasl.mechanism=PLAIN\nsasl.password=${{vault:kafka:password}}"),
+        "config provider com.example.VaultProvider",
     );
 }
 
@@ -272,7 +284,7 @@ fn unusable_certificates_are_explained() {
     let key = "-----BEGIN ENCRYPTED PRIVATE KEY----- MA== -----END ENCRYPTED PRIVATE KEY-----";
     check(
         &format!("ssl.certificate.location=keystore.pem\nssl.keystore.key={key}"),
-        "openssl pkey",
+        "correct ssl.key.password",
     );
 }
 
@@ -309,4 +321,144 @@ fn files_of_spring_and_python_keep_their_encryption() {
         "spring.kafka.security.protocol=SSL\nsecurity.protocol=PLAINTEXT\n",
         "different values",
     );
+}
+
+#[test]
+fn passwords_are_read_as_their_client_reads_them() {
+    let jaas = |options: &str| format!("sasl.jaas.config=a.PlainLoginModule required {options};");
+    let librdkafka = |password: &str| format!("sasl.username=u\nsasl.password={password}");
+    for (lines, password) in [
+        (
+            jaas(r#"serviceName="kafka" username="u" password="a""#),
+            "a",
+        ),
+        (jaas(r#"username="u" password="x7${Qz9}k""#), "x7${Qz9}k"),
+        (jaas(r#"username="u" password="${env:A}""#), "${env:A}"),
+        (
+            jaas(r#"username="u" password="\u00fc""#) + "\nclient.id=\u{fc}",
+            "\u{fc}",
+        ),
+        (
+            PROVIDERS.to_owned() + &jaas(r#"username="u" password="${d:secrets:password}""#),
+            "from-folder",
+        ),
+        (
+            jaas("username=u password=java") + "\nsasl.password=other",
+            "java",
+        ),
+        (librdkafka(r"Zq\7k\"), r"Zq\7k\"),
+        (librdkafka("p\u{fc}"), "p\u{fc}"),
+        (
+            "sasl_plain_username='u'\nsasl_plain_password='\"a'".to_owned(),
+            "\"a",
+        ),
+    ] {
+        let text = format!("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n{lines}\n");
+        let from_windows = format!("\u{feff}{text}\n").replace('\n', "\r\n");
+        for text in [text, from_windows] {
+            let imported = run(&text).unwrap();
+            assert_eq!(content(&imported, "kafka.password"), password, "{text}");
+            assert_eq!(
+                imported.warnings.len(),
+                usize::from(password.contains("${")),
+                "{text}"
+            );
+            assert!(!imported.to_do.concat().contains("Qz9"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn no_security_setting_is_dropped_silently() {
+    refused(
+        "bootstrap.servers=a:1\nproducer.security.protocol=SASL_SSL\nproducer.sasl.mechanism=PLAIN",
+        "begin with \"producer.\"",
+    );
+    refused(
+        "spring.kafka.security.protocol=${PROTOCOL}",
+        "only Spring can fill in",
+    );
+
+    let imported = run(
+        "security.protocol=SSL\nssl.cipher.suites=A\nssl.enabled.protocols=TLSv1.3\nstray-secret\nMIIEvQ==",
+    )
+    .unwrap();
+    assert_eq!(imported.warnings.len(), 2);
+    assert_eq!(imported.ignored, ["ssl.cipher.suites"]);
+
+    for line in ["SECURITY_PROTOCOL=SSL", "\u{a0}security.protocol=SSL"] {
+        refused(
+            &format!("# C:\\users\nbootstrap.servers=a:1\n{line}"),
+            "is no name that Kafka knows",
+        );
+    }
+    refused("sasl_plain_password='Zq\\k7'", "has a backslash");
+    refused("bootstrap.servers=a:1 sasl.password=x", "a line of its own");
+}
+
+#[test]
+fn authorities_of_librdkafka_can_be_a_word_or_a_folder() {
+    let import = |location: &str| {
+        run(&format!(
+            "security.protocol=SSL\nssl.ca.location={location}"
+        ))
+        .unwrap()
+    };
+    assert!(import("probe").files.is_empty());
+
+    let folder = tempfile::tempdir().unwrap();
+    let other = include_str!("../../../tests/fixtures/certificates/ca.crt");
+    for (name, text) in [
+        ("old.pem", other),
+        ("9d66eef0.0", certificate()),
+        ("0badcafe.0", certificate()),
+    ] {
+        std::fs::write(folder.path().join(name), text).unwrap();
+    }
+    assert_eq!(
+        content(&import(folder.path().to_str().unwrap()), "kafka-ca.crt"),
+        certificate()
+    );
+}
+
+#[test]
+fn encrypted_keys_and_certificates_of_version_1_are_read() {
+    let import = |file: &str, password: &str| {
+        run(&format!(
+            "security.protocol=SSL\nssl.keystore.location=../certificates/{file}\n\
+             ssl.keystore.password={password}\nssl.key.password={password}"
+        ))
+    };
+    let plain = import("client.pem", "").unwrap();
+
+    for file in ["client-aes.pem", "client-3des.pem", "client.p12"] {
+        let imported = import(file, "changeit").unwrap();
+        for name in ["kafka.key", "kafka.crt"] {
+            assert_eq!(content(&imported, name), content(&plain, name), "{file}");
+        }
+        let error = import(file, "wrong").err().unwrap().to_string();
+        assert!(error.contains("correct ssl.key"), "{error}");
+    }
+}
+
+#[test]
+fn kerberos_of_java_and_librdkafka_is_imported() {
+    let java = "sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
+                storeKey=true keyTab=\"/etc/t.keytab\" principal=\"tanist@EXAMPLE.COM\";";
+    let librdkafka =
+        "sasl.kerberos.keytab=/etc/t.keytab\nsasl.kerberos.principal=tanist@EXAMPLE.COM";
+    for lines in [java, librdkafka] {
+        let text = format!(
+            "bootstrap.servers=a:1\nsecurity.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=bus\n{lines}"
+        );
+        expect_test::expect![[r#"
+            kafka.bootstrap.servers = "a:1"
+            kafka.brokers_security.protocol = "SASL_PLAINTEXT"
+            kafka.brokers_security.sasl.mechanism = "GSSAPI"
+            kafka.brokers_security.sasl.user = "tanist@EXAMPLE.COM"
+            kafka.brokers_security.kerberos.keytab_file = "/etc/t.keytab"
+            kafka.brokers_security.kerberos.service_name = "bus"
+        "#]]
+        .assert_eq(&run(&text).unwrap().settings);
+    }
 }

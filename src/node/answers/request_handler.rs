@@ -48,8 +48,8 @@ use tanist_monitor::{AnswerSettings, SharedMonitor};
 use tanist_store::events::EventFiles;
 use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
+use tanist_text::render::moment_ms;
 use tanist_text::render::{add_leadership, consumer_groups, past_partition};
-use tanist_text::render::{last_second_ms, moment_ms};
 
 /// Limit for the answer of the trio leader's monitor, which needs a few milliseconds.
 const TRIO_LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -490,7 +490,7 @@ impl RequestHandler {
         // The leader must be from the same second as the explanation.
         let now_ms = self.clock.wall_ms();
         let at = question.moment.map(|asked| {
-            let ago_ms = now_ms.saturating_sub(last_second_ms(moment_ms(asked, now_ms)));
+            let ago_ms = now_ms.saturating_sub(question.last_second_ms(moment_ms(asked, now_ms)));
             Moment::Ago(Duration::from_millis(ago_ms))
         });
         if let Some((partition, at)) = question.partition.clone().zip(at)

@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::io;
 
+use aws_lc_rs::hmac::{self, Key};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -12,7 +13,6 @@ use axum::response::{Html, IntoResponse, Response};
 use futures::channel::mpsc;
 use futures::{StreamExt as _, stream};
 use maud::{Markup, PreEscaped, html};
-use ring::hmac::{self, Key};
 use serde::{Deserialize, Serialize};
 
 use super::frame::Tab;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Extension, State};
-use axum::http::header::{HOST, SET_COOKIE};
+use axum::http::header::SET_COOKIE;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{Markup, html};
@@ -54,7 +54,7 @@ pub(super) async fn page(
             &access,
             &visitor.person,
             LoginKind::PageToken,
-            &client,
+            &access.origin(&client, &headers),
             &next_page(&uri),
         );
     }
@@ -104,7 +104,8 @@ pub(super) async fn start(
         return PageError::NotFound.into_response();
     };
 
-    let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
+    let origin = access.origin(&client, &headers);
+    let SignIn { page, secrets } = match provider.begin(callback(&origin)).await {
         Ok(begun) => begun,
         Err(error) => {
             // Strangers can see this page, so it shows only the outermost error. The log gets the
@@ -123,7 +124,7 @@ pub(super) async fn start(
         ("next", &next_page(&uri)),
     ]);
 
-    let cookie = cookie_text(SECRETS_COOKIE, &kept, SECRETS_KEPT_FOR, &client);
+    let cookie = cookie_text(SECRETS_COOKIE, &kept, SECRETS_KEPT_FOR, &origin);
     ([(SET_COOKIE, cookie)], Redirect::to(&page)).into_response()
 }
 
@@ -167,10 +168,8 @@ pub(super) async fn finish(
         }
     };
 
-    let Account { person, digest } = match provider
-        .finish(callback(&client, &headers), code, secrets)
-        .await
-    {
+    let origin = access.origin(&client, &headers);
+    let Account { person, digest } = match provider.finish(callback(&origin), code, secrets).await {
         Ok(account) => account,
         Err(error) => {
             refusals.count(None, login, RefusalCause::NotConfirmed);
@@ -220,7 +219,7 @@ pub(super) async fn finish(
         &access,
         &person,
         LoginKind::IdentityProvider,
-        &client,
+        &origin,
         &next,
     )
 }
@@ -256,11 +255,11 @@ fn begin_session(
     access: &Access,
     person: &Person,
     kind: LoginKind,
-    client: &Client,
+    origin: &str,
     next: &str,
 ) -> Response {
     match access.open_session(person, kind) {
-        Some(session) => with_cookie(&session, SESSION_LASTS, client, next),
+        Some(session) => with_cookie(&session, SESSION_LASTS, origin, next),
         None => frame::problem(
             StatusCode::INTERNAL_SERVER_ERROR,
             "The system has no random numbers.",
@@ -270,15 +269,8 @@ fn begin_session(
 
 /// Returns the URL to which the identity provider sends people back. The provider must be
 /// configured to allow this URL.
-fn callback(client: &Client, headers: &HeaderMap) -> String {
-    let host = headers
-        .get(HOST)
-        .and_then(|host| host.to_str().ok())
-        .unwrap_or_default();
-    format!(
-        "{}://{host}/sign-in/callback",
-        if client.is_encrypted { "https" } else { "http" }
-    )
+fn callback(origin: &str) -> String {
+    format!("{origin}/sign-in/callback")
 }
 
 fn provider_problem(why: &str) -> Response {
@@ -321,7 +313,7 @@ pub(super) async fn sign_in(
         &access,
         &visitor.person,
         LoginKind::PageToken,
-        &client,
+        &access.origin(&client, &headers),
         &next_page(&uri),
     )
 }
@@ -337,7 +329,7 @@ pub(super) async fn sign_out(
     if let Some(session) = session_cookie(&headers) {
         access.close_session(&session);
     }
-    with_cookie("", Duration::ZERO, &client, "/")
+    with_cookie("", Duration::ZERO, &access.origin(&client, &headers), "/")
 }
 
 /// Returns the address of the sign-in page. After signing in, the person is sent on to `next`.
@@ -359,11 +351,11 @@ fn is_own_page(address: &str) -> bool {
     address.starts_with('/') && !address.starts_with("//") && !address.contains(is_odd)
 }
 
-fn with_cookie(session: &str, lasts: Duration, client: &Client, next: &str) -> Response {
+fn with_cookie(session: &str, lasts: Duration, origin: &str, next: &str) -> Response {
     (
         [(
             SET_COOKIE,
-            cookie_text(SESSION_COOKIE, session, lasts, client),
+            cookie_text(SESSION_COOKIE, session, lasts, origin),
         )],
         Redirect::to(next),
     )
@@ -372,8 +364,12 @@ fn with_cookie(session: &str, lasts: Duration, client: &Client, next: &str) -> R
 
 /// Returns the value of a `Set-Cookie` header. With `SameSite=Lax`, a person who follows a link in
 /// an alert stays signed in. Forms of other sites are refused by [`forms::is_own`].
-fn cookie_text(name: &str, value: &str, lasts: Duration, client: &Client) -> String {
-    let secure = if client.is_encrypted { "; Secure" } else { "" };
+fn cookie_text(name: &str, value: &str, lasts: Duration, origin: &str) -> String {
+    let secure = if origin.starts_with("https:") {
+        "; Secure"
+    } else {
+        ""
+    };
     format!(
         "{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}",
         lasts.as_secs()

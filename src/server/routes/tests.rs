@@ -51,6 +51,7 @@ fn node_for(people: People) -> Router {
         provider: None,
         sessions: Sessions::default(),
         start_token: None,
+        public_url: None,
     };
     routes(
         Site::new(answer.clone(), local, SiteOptions::default()),
@@ -306,6 +307,7 @@ async fn endless_responses_end_when_the_token_is_revoked() {
             provider: None,
             sessions: Sessions::default(),
             start_token: None,
+            public_url: None,
         },
     );
 

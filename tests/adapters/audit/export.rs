@@ -96,6 +96,8 @@ fn good_export_is_accepted_by_both_verifiers() {
     check(&text, None, Ok("120 records"));
     check(&text, Some(head_of(RECORDS)), Ok("120 records"));
     check(&text, Some(head_of(70)), Ok("120 records"));
+    let from_windows = format!("{text}\n").replace('\n', "\r\n");
+    check(&from_windows, Some(head_of(RECORDS)), Ok("120 records"));
 }
 
 #[test]

@@ -33,9 +33,29 @@ async fn alertmanager(people: &Server) -> Alertmanager {
         .unwrap_or_else(|error| missing(&format!("Alertmanager: {error}")))
 }
 
-/// Returns the broker and the end of each silence that is in force.
+/// Creates more silences than fit into any response that Tanist reads.
+async fn create_foreign_silences(alertmanager: &Alertmanager) {
+    let silence = serde_json::json!({
+        "matchers": [{ "name": "cluster", "value": "other", "isRegex": false }],
+        "startsAt": "2000-01-01T00:00:00Z",
+        "endsAt": "2100-01-01T00:00:00Z",
+        "createdBy": "another team",
+        "comment": "x".repeat(1 << 20),
+    });
+    for _ in 0..17 {
+        let request = reqwest::Client::new().post(format!("{}/api/v2/silences", alertmanager.url));
+        let request = request
+            .header("content-type", "application/json")
+            .body(silence.to_string());
+        request.send().await.unwrap().error_for_status().unwrap();
+    }
+}
+
+/// Returns the broker and the end of each silence of Tanist that is in force.
 async fn active_silences(alertmanager: &Alertmanager) -> Vec<(String, jiff::Timestamp)> {
-    let all = alertmanager.get("silences").await;
+    let all = alertmanager
+        .get("silences?filter=cluster%3Dorders-eu")
+        .await;
     let active = all
         .as_array()
         .unwrap()
@@ -144,6 +164,7 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
 async fn maintenance_silences_the_alerts_of_the_broker() {
     let people = Server::start(|_, _| OK).await;
     let alertmanager = alertmanager(&people).await;
+    create_foreign_silences(&alertmanager).await;
 
     let folder = tempfile::tempdir().unwrap();
     let kind = ReceiverKind::Alertmanager {

@@ -233,7 +233,8 @@ async fn webhook_gets_signed_cloud_events() {
     )
     .await;
 
-    let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, b"It's a Secret to Everybody");
+    let key =
+        aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, b"It's a Secret to Everybody");
     for request in &received {
         assert_eq!(
             request.headers["content-type"],
@@ -241,7 +242,7 @@ async fn webhook_gets_signed_cloud_events() {
         );
         let signature = request.headers["x-tanist-signature-256"].to_str().unwrap();
         let signature = hex::decode(signature.strip_prefix("sha256=").unwrap()).unwrap();
-        ring::hmac::verify(&key, &request.bytes, &signature).unwrap();
+        aws_lc_rs::hmac::verify(&key, &request.bytes, &signature).unwrap();
     }
 
     check(&received, &expect_file!["expected/webhook.txt"]);

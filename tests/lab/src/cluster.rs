@@ -18,10 +18,11 @@ use crate::folder::Folder;
 use crate::haproxy::Haproxy;
 use crate::hosts::{Host, Hosts};
 use crate::jars::Jars;
+use crate::kdc::Kdc;
 use crate::links::{Links, Route};
 use crate::options::{ClusterOptions, DiskKind, NetworkKind};
 use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
-use crate::secrets::Secrets;
+use crate::secrets::{KERBEROS, Secrets};
 use crate::settings::{self, ProcessRoles};
 use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, LabError, Listener, NodeId, format};
@@ -38,6 +39,7 @@ pub struct Cluster {
     /// `None` in a cluster with proxies.
     pub(crate) hosts: Option<Hosts>,
     pub(crate) haproxy: Option<Haproxy>,
+    pub(crate) kdc: Option<Kdc>,
     cluster_id: String,
     secrets: Secrets,
     pub(crate) jars: Jars,
@@ -75,6 +77,9 @@ impl Cluster {
                     "the task that prepares the cluster panicked: {error}"
                 ))
             })??;
+        if let Some(kdc) = &cluster.kdc {
+            kdc.start(&cluster.spawner).await?;
+        }
         for id in cluster.nodes.keys() {
             cluster.spawn(*id)?;
         }
@@ -122,6 +127,7 @@ impl Cluster {
         let mut command = tokio::process::Command::new("java");
         command
             .args(JVM_OPTIONS)
+            .args(self.kerberos_option())
             .args(self.jars.java_arguments())
             .arg(format!("org.apache.kafka.tools.{class}"))
             .kill_on_drop(true);
@@ -309,6 +315,7 @@ impl Cluster {
             "-Djdk.net.hosts.file={}",
             node.folder.join("hosts").display()
         ));
+        program.extend(self.kerberos_option());
         program.extend(self.jars.java_arguments());
         program.extend([
             "kafka.Kafka".to_owned(),
@@ -318,6 +325,11 @@ impl Cluster {
         let process = Arc::new(self.spawner.spawn(&format!("node {id}"), &program, &log)?);
         *incarnation = Some(ProcessIncarnation { process, log_from });
         Ok(())
+    }
+
+    fn kerberos_option(&self) -> Option<String> {
+        let file = self.kdc.as_ref()?.config_file();
+        Some(format!("-Djava.security.krb5.conf={}", file.display()))
     }
 
     /// Creates folders, ports, proxies and settings files. Blocks the thread.
@@ -351,6 +363,10 @@ impl Cluster {
         };
 
         let secrets = Secrets::create(folder.path().join("secrets"))?;
+        let uses_kerberos = options.authentications.values().any(|own| *own == KERBEROS);
+        let kdc = uses_kerberos
+            .then(|| Kdc::create(secrets.path("")))
+            .transpose()?;
         let mut nodes = BTreeMap::new();
         for (id, role) in roles {
             let node_folder = folder.path().join(format!("node-{id}"));
@@ -396,6 +412,7 @@ impl Cluster {
             nodes,
             hosts,
             haproxy,
+            kdc,
             cluster_id,
             secrets,
             jars,

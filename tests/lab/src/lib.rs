@@ -30,6 +30,7 @@ pub mod demo;
 pub mod differential;
 pub mod error;
 pub mod hosts;
+pub mod kdc;
 pub mod link;
 pub mod options;
 pub mod readers;

@@ -14,7 +14,6 @@ use crate::LabError;
 use crate::admin::error_chain;
 use crate::trio::Trio;
 use tanist_platform::clock;
-use tanist_platform::http_client::install_ring;
 
 const READERS: usize = 100;
 const PREVIEWERS: usize = 3;
@@ -134,7 +133,6 @@ fn worst_health_score(status: &Value) -> Option<u64> {
 }
 
 fn http_client() -> Result<Client, LabError> {
-    install_ring();
     Client::builder()
         .no_proxy()
         .timeout(RESPONSE_TIMEOUT)

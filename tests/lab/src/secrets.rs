@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
+use crate::kdc::REALM;
 use crate::options::Authentication;
 use crate::{LabError, Listener};
 use tanist_model::kafka::authentication::SaslMechanism;
@@ -18,6 +19,9 @@ use tanist_model::kafka::authentication::SaslMechanism;
 pub const USER: &str = "tanist";
 /// Tanist's first password in a lab cluster. It contains characters that need escaping.
 pub const PASSWORD: &str = "lab, secret = \"1\"";
+
+/// The authentication with a keytab. A cluster in which a node uses it has a [KDC](crate::kdc).
+pub const KERBEROS: Authentication = Authentication::Sasl(SaslMechanism::Gssapi);
 
 /// A cluster's certificate authority, and the folder with its certificates and passwords.
 pub struct Secrets {
@@ -119,7 +123,7 @@ pub(crate) fn protocol(authentication: Authentication) -> &'static str {
 
 /// Returns the settings of a broker's listener.
 ///
-/// A listener with SASL offers all mechanisms, whatever Tanist's node uses.
+/// A listener with SASL offers either Kerberos, or all other mechanisms.
 pub(crate) fn listener_settings(
     secrets: &Secrets,
     listener: Listener,
@@ -145,6 +149,18 @@ pub(crate) fn listener_settings(
 
     if authentication == Authentication::Certificate {
         settings.push("ssl.client.auth=required".to_owned());
+    } else if authentication == KERBEROS {
+        settings.extend([
+            "sasl.enabled.mechanisms=GSSAPI".to_owned(),
+            "sasl.kerberos.service.name=kafka".to_owned(),
+            "sasl.kerberos.principal.to.local.rules=RULE:[1:$1]".to_owned(),
+            format!(
+                "gssapi.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required \
+                 useKeyTab=true storeKey=true isInitiator=false keyTab=\"{}\" \
+                 principal=\"kafka/localhost@{REALM}\";",
+                secrets.path("kafka.keytab").display()
+            ),
+        ]);
     } else {
         settings.push(
             "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER".to_owned(),
@@ -196,7 +212,12 @@ pub(crate) fn tanist_settings(
             line("tls.ca", &path("ca.crt"));
             line("sasl.mechanism", mechanism.name());
             line("sasl.user", USER);
-            line("sasl.password_file", &path("tanist.password"));
+            if authentication == KERBEROS {
+                line("kerberos.keytab_file", &path("tanist.keytab"));
+                line("kerberos.config_file", &path("krb5.conf"));
+            } else {
+                line("sasl.password_file", &path("tanist.password"));
+            }
             if let Some(url) = token_url
                 && mechanism == SaslMechanism::OauthBearer
             {

@@ -7,7 +7,10 @@ mod acls;
 mod alone;
 
 mod changes;
+mod java_files;
+mod kerberos;
 mod measure;
+mod neighbour;
 mod probe;
 mod recording;
 mod secure;

@@ -191,7 +191,7 @@ fn open_pause_fatal_error_or_unknown_loss_is_no_success() {
 
 #[test]
 fn java_settings_are_translated_or_named() {
-    let file = b"request.timeout.ms=3000\nmax.poll.records=5\ngroup.id=shop\nRestOfSecret1\n";
+    let file = "request.timeout.ms=3000\nmax.poll.records=5\ngroup.id=shop\nRestOfSecret1\n";
     let java = translate(file, Library::Java).unwrap();
     assert_eq!(java.settings["socket.timeout.ms"], "3000");
     assert!(!java.settings.contains_key("group.id"));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tanist_kafka_client::wire::{
     AccessMode, Connection, Endpoint, HostNameCheck, Options, SaslOptions, Security,
-    SecurityOptions, TlsOptions, TopicFilter, WireError,
+    SecurityOptions, TlsOptions, TopicFilter, TopicView, WireError,
 };
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{
@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 use crate::measure::{NOTHING_LOST, measure};
 use crate::{acls, alone};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 /// How long nothing may happen while the sessions end again and again.
 const CALM: Duration = Duration::from_secs(if cfg!(feature = "soak") { 600 } else { 30 });
 
@@ -194,7 +194,7 @@ fn sasl(cluster: &Cluster, mechanism: SaslMechanism) -> SaslOptions {
         mechanism,
         user,
         password_file,
-        token: None,
+        issuer: None,
         extensions: BTreeMap::new(),
     }
 }
@@ -507,7 +507,7 @@ fn imported_client_properties_authenticate(cluster: &Cluster) {
 }
 
 /// Waits until the status of a node meets a condition.
-async fn await_status(
+pub(crate) async fn await_status(
     trio: &Trio,
     id: u8,
     awaited: &str,
@@ -544,7 +544,7 @@ fn reachability(status: &Value, id: u8) -> Vec<&Value> {
         .collect()
 }
 
-fn reaches_all_brokers(status: &Value, id: u8) -> bool {
+pub(crate) fn reaches_all_brokers(status: &Value, id: u8) -> bool {
     let all = reachability(status, id);
     all.len() == 3
         && all.iter().all(|state| *state == "reachable")
@@ -582,7 +582,7 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
     );
 }
 
-fn authentication_failed(status: &Value, id: u8, failure: &str) -> bool {
+pub(crate) fn authentication_failed(status: &Value, id: u8, failure: &str) -> bool {
     let expected = serde_json::json!({ "unknown": { "authentication_failed": failure } });
     let all = reachability(status, id);
     all.len() == 3 && all.iter().all(|state| **state == expected)
@@ -711,7 +711,7 @@ fn doctor_shows_the_mode_in_force(trio: &Trio) {
 }
 
 /// Creates an ACL for another user than Tanist's.
-async fn create_foreign_acl(
+pub(crate) async fn create_foreign_acl(
     cluster: &Cluster,
     kind: i8,
     name: &'static str,
@@ -850,36 +850,49 @@ async fn printed_acls_are_enough_for_a_failover() {
             |status: &Value| status["brokers"][0]["partitions_led"].as_u64() == Some(6);
         await_status(&trio, 1, "know the topic", knows_topic).await;
 
-        let killed_at = cluster.inject(&Fault::kill(BrokerId(1))).unwrap();
-        let accepts_writes = async || {
-            let now = cluster.topic(&topic.name).await.ok()?;
-            now.partitions
-                .iter()
-                .all(|partition| partition.leader != Some(1) && !partition.isr.contains(&1))
-                .then(|| killed_at.elapsed())
-        };
-        let took = loop {
-            match accepts_writes().await {
-                Some(took) => break took,
-                None => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        };
-
-        println!("Kafka {kafka}: all partitions accept writes again after {took:?}");
-        let records = trio
-            .run_command(1, &["audit", "list"])
-            .await
-            .unwrap()
-            .stdout;
-        assert!(
-            took < Duration::from_secs(5),
-            "Kafka itself needs 9 s\n{records}"
-        );
+        fails_over_before_kafka(&cluster, &trio, &topic, BrokerId(1)).await;
     }
 }
 
+/// Kills a broker. Tanist must take it out of all partitions of the topic before Kafka would.
+pub(crate) async fn fails_over_before_kafka(
+    cluster: &Cluster,
+    trio: &Trio,
+    topic: &TopicView,
+    broker: BrokerId,
+) {
+    let killed_at = cluster.inject(&Fault::kill(broker)).unwrap();
+    let accepts_writes = async || {
+        let now = cluster.topic(&topic.name).await.ok()?;
+        now.partitions
+            .iter()
+            .all(|partition| {
+                partition.leader != Some(broker.0) && !partition.isr.contains(&broker.0)
+            })
+            .then(|| killed_at.elapsed())
+    };
+    let took = loop {
+        match accepts_writes().await {
+            Some(took) => break took,
+            None => tokio::time::sleep(Duration::from_millis(20)).await,
+        }
+    };
+
+    let kafka = &cluster.options().kafka;
+    println!("Kafka {kafka}: all partitions accept writes again after {took:?}");
+    let records = trio
+        .run_command(1, &["audit", "list"])
+        .await
+        .unwrap()
+        .stdout;
+    assert!(
+        took < Duration::from_secs(5),
+        "Kafka itself needs 9 s\n{records}"
+    );
+}
+
 /// Until then, a node that has just started sends no fast failover.
-fn knows_log_dirs(status: &Value) -> bool {
+pub(crate) fn knows_log_dirs(status: &Value) -> bool {
     status["brokers"]
         .as_array()
         .is_some_and(|brokers| brokers.iter().all(|broker| broker["failed_log_dirs"] == 0))

@@ -6,7 +6,6 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 use tanist_lab::trio::NODE_IDS;
-use tanist_platform::http_client::install_ring;
 
 use crate::groups::commit_as;
 use crate::missing::missing;
@@ -121,7 +120,6 @@ async fn get(url: &str) -> Option<(u16, String)> {
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "needs Kafka and Prometheus")]
 fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
-    install_ring();
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;
         commit_as("a \"quoted\" name", &testbed.cluster, &topic.name).await;

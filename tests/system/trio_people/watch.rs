@@ -12,7 +12,6 @@ use tanist_lab::{
     Authorization, BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId, TopicPlan,
 };
 use tanist_platform::clock;
-use tanist_platform::http_client::install_ring;
 
 use crate::acls::{allow, create_acls};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};
@@ -137,7 +136,6 @@ impl Watch {
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn watch_shows_a_failure_only_to_those_with_its_token() {
-    install_ring();
     with_testbed(async |testbed| {
         testbed.topic().await;
         let temporary = tempfile::tempdir().unwrap();
@@ -302,7 +300,6 @@ const CLUSTER_ACTION: i8 = 9;
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn watch_needs_only_describe_and_says_what_it_cannot_see() {
-    install_ring();
     with_testbed(async |_testbed| {
         let options = ClusterOptions {
             brokers: 1,
@@ -348,7 +345,6 @@ fn watch_needs_only_describe_and_says_what_it_cannot_see() {
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn mistakes_of_a_first_compose_file_are_named() {
-    install_ring();
     with_testbed(async |_testbed| {
         let settings = vec!["offsets.topic.replication.factor=3".to_owned()];
         let options = ClusterOptions {

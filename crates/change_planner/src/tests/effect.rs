@@ -144,7 +144,10 @@ fn people_decide_about_leaders_that_they_have_chosen() {
     )]
     .into();
     let plan = cluster
-        .plan(&ChangeRequest::Reassign { replicas: chosen })
+        .plan(&ChangeRequest::Reassign {
+            replicas: chosen,
+            log_dirs: [].into(),
+        })
         .unwrap();
     assert!(!may_undo_itself(&plan));
 }

@@ -86,7 +86,8 @@ fn request() -> impl Strategy<Value = ChangeRequest> {
         }),
         3 => (0..4_i32, subsequence(all_brokers, 1..5).prop_shuffle()).prop_map(
             |(number, brokers)| ChangeRequest::Reassign {
-                replicas: [(topic("t1"), [(number, brokers)].into())].into()
+                replicas: [(topic("t1"), [(number, brokers)].into())].into(),
+                log_dirs: [].into()
             }
         ),
     ]
@@ -183,7 +184,7 @@ proptest! {
                     *partitions as usize
                 );
             }
-            ChangeRequest::Reassign { replicas } => {
+            ChangeRequest::Reassign { replicas, .. } => {
                 let (number, wanted) = replicas[&topic("t1")].first_key_value().unwrap();
                 let found = of_t1().find(|(id, _)| id.number == *number).unwrap().1;
                 prop_assert!(has_replicas(found, wanted), "{:?}, not {:?}", found, wanted);

@@ -373,7 +373,7 @@ fn has_nothing_left(plan: &ChangePlan, metadata: &ClusterMetadata) -> bool {
 /// would refuse a reassignment file that names them.
 fn remaining_request(change: &Change, context: &StepContext<'_>) -> ChangeRequest {
     let mut request = change.plan.request.clone();
-    if let ChangeRequest::Reassign { replicas } = &mut request
+    if let ChangeRequest::Reassign { replicas, .. } = &mut request
         && let Some(metadata) = context.metadata()
     {
         let ids: BTreeMap<&str, TopicId> = metadata

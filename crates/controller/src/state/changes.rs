@@ -817,6 +817,7 @@ mod tests {
     fn reassign() -> ChangeRequest {
         ChangeRequest::Reassign {
             replicas: BTreeMap::new(),
+            log_dirs: [].into(),
         }
     }
 

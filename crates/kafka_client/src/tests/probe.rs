@@ -146,6 +146,9 @@ fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
     } else if key == Api::DescribeTopicPartitions.key() {
         // No topics, no cursor.
         body.put_slice(&[1, 0xff, 0]);
+    } else if key == Api::Metadata.key() {
+        // No brokers, no cluster ID, no controller, no topics.
+        body.put_slice(&[1, 0, 0xff, 0xff, 0xff, 0xff, 1, 0]);
     } else if key == Api::DescribeQuorum.key() {
         describe_quorum(&mut body, brokers.len());
     } else if key == Api::DescribeLogDirs.key() {

@@ -160,6 +160,13 @@ impl Connection {
 
     async fn connect(peer: &Endpoint, options: &Options) -> Result<Self, WireError> {
         let stream = transport::dial(peer, &options.security, options.connect_within).await?;
+        // Wait for a token or a ticket here, so that a slow issuer does not look like a hung broker.
+        let proof = options.security.proof(peer, options.connect_within).await;
+        proof.map_err(|error| WireError::AuthenticationFailed {
+            peer: peer.clone(),
+            error,
+        })?;
+
         let (queue, requests) = mpsc::channel(WAITING_MAX);
         let (close_reason, closed) = watch::channel(None);
         let client_id = StrBytes::from_string(options.client_id.to_string());

@@ -8,10 +8,10 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use aws_lc_rs::pbkdf2;
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use ring::pbkdf2;
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
 use rsasl::mechanisms::scram::properties::{
     Iterations, Salt, SaltedPassword as SaltedPasswordProperty,
@@ -21,9 +21,11 @@ use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::connection::{Decoded, Decoder, encode_frame, read_response};
+use super::kerberos::{SecurityContext, Ticket};
 use super::link::Link;
 use super::reader::{Malformed, Reader};
 use super::security::{AuthenticationError, Credentials, SaslOptions};
+use super::tokens::Proof;
 use super::{Api, CloseReason, Endpoint, ResponseError, SECTION, Security};
 use tanist_model::kafka::authentication::{AuthenticationFailure, SaslMechanism};
 
@@ -114,7 +116,7 @@ impl SaslAuthenticator {
             return Ok(None);
         };
 
-        let token = self.security.token().await?;
+        let proof = self.security.proof(&self.peer, Duration::ZERO).await?;
         let handshake = SaslHandshakeRequest::default()
             .with_mechanism(StrBytes::from_static_str(sasl.mechanism.name()));
         let response = self
@@ -123,6 +125,12 @@ impl SaslAuthenticator {
         if let Some(code) = response.error {
             return Err(refused_handshake(code, &response.body, sasl).into());
         }
+
+        let token = match proof {
+            Some(Proof::Ticket(ticket)) => return self.show_ticket(link, &ticket, sasl).await,
+            Some(Proof::Bearer(token)) => Some(token),
+            None => None,
+        };
 
         let mut session = start_session(sasl, credentials, token)?;
         let mut input = None::<Bytes>;
@@ -136,30 +144,55 @@ impl SaslAuthenticator {
                 break;
             }
 
-            let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-            let response = self
-                .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
-                .await?;
-            if let Some(code) = response.error {
-                return Err(refused_authentication(code, response.message.as_deref(), sasl).into());
+            let response = self.send(link, message, sasl).await?;
+            if sasl.mechanism == SaslMechanism::OauthBearer && !response.message.is_empty() {
+                let error = self.refused_token(link, &response.message, sasl).await?;
+                return Err(error.into());
             }
 
-            if sasl.mechanism == SaslMechanism::OauthBearer && !response.body.message.is_empty() {
-                return Err(self
-                    .refused_token(link, &response.body.message, sasl)
-                    .await?
-                    .into());
-            }
-
-            lifetime = response.body.session;
+            lifetime = response.session;
             if matches!(state, State::Finished(MessageSent::Yes)) {
                 break;
             }
 
-            input = Some(response.body.message);
+            input = Some(response.message);
         }
 
         Ok(lifetime.map(renewal_delay))
+    }
+
+    /// Authenticates with GSSAPI. Returns the same as [`Self::run`].
+    async fn show_ticket(
+        &self,
+        link: &mut Link,
+        ticket: &Ticket,
+        sasl: &SaslOptions,
+    ) -> Result<Option<Duration>, AuthenticationEnd> {
+        let (context, request) = SecurityContext::begin(ticket)?;
+        let offer = self.send(link, request, sasl).await?;
+        let last = self
+            .send(link, context.finish(&offer.message)?, sasl)
+            .await?;
+        Ok(last.session.map(renewal_delay))
+    }
+
+    /// Sends one message of a mechanism. Fails if the broker refuses it.
+    async fn send(
+        &self,
+        link: &mut Link,
+        message: Vec<u8>,
+        sasl: &SaslOptions,
+    ) -> Result<AuthenticateResponse, AuthenticationEnd> {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+        let response = self
+            .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
+            .await?;
+        match response.error {
+            Some(code) => {
+                Err(refused_authentication(code, response.message.as_deref(), sasl).into())
+            }
+            None => Ok(response.body),
+        }
     }
 
     /// Finishes an OAUTHBEARER authentication whose token was refused, and returns the error. The
@@ -293,26 +326,27 @@ fn refused_authentication(
         reason
     };
 
-    if sasl.mechanism == SaslMechanism::OauthBearer {
-        let text = format!(
-            "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the \
-             brokers' sasl.oauthbearer settings, and check the clocks"
-        );
-        return AuthenticationError::credentials_refused(reason, text);
-    }
-
-    let hint = match sasl.mechanism {
-        SaslMechanism::Plain | SaslMechanism::OauthBearer => "",
-        SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
-            " (Kafka keeps a separate password for each SCRAM mechanism)"
-        }
-    };
-    let text = format!(
+    let wrong_password = format!(
         "Kafka refuses the user {:?} or the password in {} ({reason}): correct the password or \
-         {SECTION}.sasl.user{hint}",
+         {SECTION}.sasl.user",
         sasl.user,
         sasl.password_file.display()
     );
+    let text = match sasl.mechanism {
+        SaslMechanism::Plain => wrong_password,
+        SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
+            format!("{wrong_password} (Kafka keeps a separate password for each SCRAM mechanism)")
+        }
+        SaslMechanism::OauthBearer => format!(
+            "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the \
+             brokers' sasl.oauthbearer settings, and check the clocks"
+        ),
+        SaslMechanism::Gssapi => format!(
+            "Kafka refuses the Kerberos ticket ({reason}): check the broker's clock, that its \
+             keytab has the newest key of its principal, and that this principal begins with \
+             {SECTION}.kerberos.service_name"
+        ),
+    };
 
     AuthenticationError::credentials_refused(reason, text)
 }
@@ -433,9 +467,7 @@ pub fn salt_password(
 ) -> Vec<u8> {
     let (algorithm, length) = match mechanism {
         SaslMechanism::ScramSha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
-        SaslMechanism::ScramSha512 | SaslMechanism::Plain | SaslMechanism::OauthBearer => {
-            (pbkdf2::PBKDF2_HMAC_SHA512, 64)
-        }
+        _ => (pbkdf2::PBKDF2_HMAC_SHA512, 64),
     };
     let mut salted = vec![0; length];
     pbkdf2::derive(algorithm, rounds, salt, password, &mut salted);

@@ -11,20 +11,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use secrecy::{ExposeSecret as _, SecretSlice, SecretString};
+use secrecy::{ExposeSecret as _, SecretSlice};
 use sha2::{Digest as _, Sha256};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::sasl::SaltedPassword;
 use super::tls::{self, TlsConnector};
-use super::token::{
-    self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions,
-};
-use super::{Endpoint, SECTION};
+use super::tokens::{FetchError, Issued, Issuer, Proof, Tokens, wait_for_next_fetch};
+use super::{Endpoint, SECTION, kerberos, oauth};
 use tanist_model::kafka::authentication::{
     AuthenticationFailure, CertificateExpiry, SaslMechanism,
 };
-use tanist_platform::clock;
+use tanist_platform::{clock, text_file};
 
 /// How often the certificate and password files are checked for changes. They are polled, because
 /// Kubernetes swaps whole directories through symbolic links, which a file watch would miss.
@@ -73,13 +71,12 @@ pub enum HostNameCheck {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaslOptions {
     pub mechanism: SaslMechanism,
-    /// The user name. For OAUTHBEARER, this is the client ID.
+    /// The user name. For OAUTHBEARER, this is the client ID, and for GSSAPI the principal.
     pub user: String,
     /// The file with the password. For OAUTHBEARER, it contains the client's secret, or the token
-    /// itself if `token` is `None`.
+    /// itself if there is no `issuer`. For GSSAPI, it is the keytab.
     pub password_file: PathBuf,
-    /// Where to fetch tokens for OAUTHBEARER.
-    pub token: Option<TokenOptions>,
+    pub issuer: Option<Issuer>,
     /// Additional fields for OAUTHBEARER, which some services require.
     pub extensions: BTreeMap<String, String>,
 }
@@ -125,17 +122,9 @@ struct Shared {
     reword: Reword,
     state: Mutex<State>,
     check_files_now: Arc<Notify>,
-    /// The last token and the last error of the identity provider.
-    token: watch::Sender<TokenState>,
-    fetch_token_now: Arc<Notify>,
+    tokens: Tokens,
     /// Whether a broker has ever responded to an ordinary request.
     has_served: AtomicBool,
-}
-
-#[derive(Default)]
-struct TokenState {
-    token: Option<Token>,
-    error: Option<AuthenticationError>,
 }
 
 #[derive(Default)]
@@ -159,6 +148,7 @@ struct FailedAuthentication {
 /// The credentials from the certificate and password files.
 pub(super) struct Credentials {
     pub(super) tls: Option<TlsConnector>,
+    /// The secret in [`SaslOptions::password_file`].
     pub(super) password: Option<SecretSlice<u8>>,
     /// SCRAM's salted password, cached because it is slow to calculate. All brokers use the same
     /// salt.
@@ -179,16 +169,8 @@ impl fmt::Debug for Shared {
 pub(super) type FileContents = BTreeMap<PathBuf, std::io::Result<Vec<u8>>>;
 
 impl SecurityOptions {
-    fn uses_token(&self) -> bool {
-        self.sasl
-            .as_ref()
-            .is_some_and(|sasl| sasl.mechanism == SaslMechanism::OauthBearer)
-    }
-
-    fn token(&self) -> Option<(&SaslOptions, &TokenOptions)> {
-        self.sasl
-            .as_ref()
-            .and_then(|sasl| Some((sasl, sasl.token.as_ref()?)))
+    fn issuer(&self) -> Option<&Issuer> {
+        self.sasl.as_ref()?.issuer.as_ref()
     }
 
     fn files(&self) -> impl Iterator<Item = &PathBuf> {
@@ -213,26 +195,31 @@ pub(super) fn file_content<'a>(
     key: &str,
     path: &Path,
 ) -> Result<&'a [u8], AuthenticationError> {
-    let problem = match files.get(path) {
-        Some(Ok(content)) => return Ok(content),
-        Some(Err(error)) => error.to_string(),
-        None => "it was not read".to_owned(),
-    };
+    match files.get(path) {
+        Some(Ok(content)) => Ok(content),
+        Some(Err(error)) => Err(unreadable(key, path, error)),
+        None => Err(unreadable(key, path, "it was not read")),
+    }
+}
+
+fn unreadable(key: &str, path: &Path, problem: impl fmt::Display) -> AuthenticationError {
     let text = format!(
         "this node cannot read {} ({problem}): correct the file and its permissions, or \
          {SECTION}.{key}",
         path.display()
     );
-    Err(AuthenticationError::new(
-        AuthenticationFailure::UnusableFile,
-        text,
-    ))
+    AuthenticationError::new(AuthenticationFailure::UnusableFile, text)
 }
 
 fn read_files(options: &SecurityOptions) -> FileContents {
     options
         .files()
-        .map(|path| (path.clone(), std::fs::read(path)))
+        .map(|path| {
+            (
+                path.clone(),
+                text_file::read_bytes(path, text_file::MIB_MAX),
+            )
+        })
         .collect()
 }
 
@@ -275,32 +262,25 @@ impl Credentials {
     }
 }
 
-/// Returns the password. A newline at the end of its file does not count.
+/// Returns the password, the token, or the whole keytab.
 fn password(
     sasl: &SaslOptions,
     files: &FileContents,
 ) -> Result<SecretSlice<u8>, AuthenticationError> {
-    let is_token = sasl.mechanism == SaslMechanism::OauthBearer && sasl.token.is_none();
-    let key = if is_token {
-        "oauth.token_url"
-    } else {
-        "sasl.password_file"
+    let path = &sasl.password_file;
+    let key = match (sasl.mechanism, &sasl.issuer) {
+        (SaslMechanism::Gssapi, _) => {
+            return Ok(file_content(files, "kerberos.keytab_file", path)?
+                .to_vec()
+                .into());
+        }
+        (SaslMechanism::OauthBearer, None) => "oauth.token_url",
+        _ => "sasl.password_file",
     };
-    let content = file_content(files, key, &sasl.password_file)?;
-    let line = content.strip_suffix(b"\n").unwrap_or(content);
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
 
-    if line.is_empty() {
-        let path = sasl.password_file.display();
-        let text =
-            format!("{path} is empty: it must contain the password or token ({SECTION}.{key})");
-        return Err(AuthenticationError::new(
-            AuthenticationFailure::UnusableFile,
-            text,
-        ));
-    }
-
-    Ok(SecretSlice::from(line.to_vec()))
+    let text = text_file::decode(file_content(files, key, path)?);
+    let secret = text_file::secret(&text).map_err(|error| unreadable(key, path, error))?;
+    Ok(secret.as_bytes().to_vec().into())
 }
 
 impl Security {
@@ -316,14 +296,12 @@ impl Security {
     /// [`Self::problems`].
     pub fn with_reword(options: SecurityOptions, reword: Reword) -> Self {
         let check_files_now = Arc::new(Notify::new());
-        let fetch_token_now = Arc::new(Notify::new());
         let shared = Arc::new(Shared {
             options,
             reword,
             state: Mutex::default(),
             check_files_now: Arc::clone(&check_files_now),
-            token: watch::Sender::default(),
-            fetch_token_now: Arc::clone(&fetch_token_now),
+            tokens: Tokens::default(),
             has_served: AtomicBool::new(false),
         });
 
@@ -331,8 +309,9 @@ impl Security {
         if shared.options.files().next().is_some() {
             tokio::spawn(keep_files_current(Arc::downgrade(&shared), check_files_now));
         }
-        if shared.options.token().is_some() {
-            tokio::spawn(keep_token_current(Arc::downgrade(&shared), fetch_token_now));
+        if shared.options.issuer().is_some() {
+            let fetch_now = Arc::clone(&shared.tokens.fetch_now);
+            tokio::spawn(keep_tokens_current(Arc::downgrade(&shared), fetch_now));
         }
 
         Self(Some(shared))
@@ -358,39 +337,28 @@ impl Security {
         }
     }
 
-    /// Returns the token for OAUTHBEARER, or `None` for other mechanisms. Waits for the first
-    /// token.
-    pub(super) async fn token(&self) -> Result<Option<SecretString>, AuthenticationError> {
-        let Some(shared) = self.0.as_ref().filter(|shared| shared.options.uses_token()) else {
+    /// Returns the token or the ticket for a broker, or `None` if the mechanism uses a password. See
+    /// [`Tokens::get`] for `within`.
+    pub(super) async fn proof(
+        &self,
+        peer: &Endpoint,
+        within: Duration,
+    ) -> Result<Option<Proof>, AuthenticationError> {
+        let (Some(shared), Some(credentials)) = (&self.0, self.credentials()?) else {
+            return Ok(None);
+        };
+        let (Some(sasl), Some(secret)) = (&shared.options.sasl, &credentials.password) else {
             return Ok(None);
         };
 
-        if shared.options.token().is_none() {
-            let credentials = self.credentials()?;
-            let password = credentials
-                .as_ref()
-                .and_then(|credentials| credentials.password.as_ref());
-            let token =
-                password.map(|token| String::from_utf8_lossy(token.expose_secret()).into_owned());
-            return Ok(token.map(SecretString::from));
-        }
-
-        let mut tokens = shared.token.subscribe();
-        let state = tokens
-            .wait_for(|state| state.token.is_some() || state.error.is_some())
-            .await;
-        let expired = || {
-            AuthenticationError::new(
-                AuthenticationFailure::NoToken,
-                "the token has expired, and there is no new one",
-            )
-        };
-
-        let state = state.map_err(|_closed| expired())?;
-        match &state.token {
-            Some(token) if clock::now() < token.expires_at => Ok(Some(token.value.clone())),
-            Some(_) | None => Err(state.error.clone().unwrap_or_else(expired)),
-        }
+        Ok(match &sasl.issuer {
+            Some(issuer) => Some(shared.tokens.get(issuer.audience(peer), within).await?),
+            None if sasl.mechanism == SaslMechanism::OauthBearer => {
+                let token = String::from_utf8_lossy(secret.expose_secret());
+                Some(Proof::Bearer(token.into_owned().into()))
+            }
+            None => None,
+        })
     }
 
     /// Returns whether the listener may require SASL, although the settings do not mention it.
@@ -475,7 +443,11 @@ impl Security {
         state.failed_authentications.insert(peer.clone(), failed);
         drop(state);
         shared.check_files_now.notify_one();
-        shared.fetch_token_now.notify_one();
+        if let Some(issuer) = shared.options.issuer()
+            && error.failure == AuthenticationFailure::CredentialsRefused
+        {
+            shared.tokens.replace_soon(issuer.audience(peer));
+        }
     }
 
     pub(super) fn record_certificate(&self, peer: &Endpoint, expiry: CertificateExpiry) {
@@ -507,28 +479,23 @@ impl Security {
             ));
         }
 
-        let tokens = shared.token.borrow();
-        if let Some(error) = &tokens.error {
-            let is_valid = tokens
-                .token
-                .as_ref()
-                .is_some_and(|token| clock::now() < token.expires_at);
-            let effect = if is_valid {
-                " The last token stays in use until it expires."
-            } else {
-                ""
-            };
-            problems.push(format!(
-                "Cannot get a token for the brokers: {error}.{effect}"
-            ));
+        let token_problem = shared.tokens.problem();
+        if let (Some(issuer), Some((error, is_valid))) = (shared.options.issuer(), &token_problem) {
+            let noun = issuer.noun();
+            let mut problem = format!("Cannot get a {noun} for the brokers: {error}.");
+            if *is_valid {
+                problem += &format!(" The last {noun} stays in use until it expires.");
+            }
+            problems.push(problem);
         }
 
         let mut peers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (peer, failed) in &state.failed_authentications {
-            let is_listed = matches!(
-                failed.error.failure,
-                AuthenticationFailure::UnusableFile | AuthenticationFailure::NoToken
-            );
+            let is_listed = match failed.error.failure {
+                AuthenticationFailure::UnusableFile => true,
+                AuthenticationFailure::NoToken => token_problem.is_some(),
+                _ => false,
+            };
             if !is_listed && failed.at.elapsed() < FAILURE_REPORTED_FOR {
                 peers
                     .entry(&failed.error.text)
@@ -590,27 +557,45 @@ impl Security {
 }
 
 impl Shared {
-    async fn fetch_token(&self) -> Result<Token, FetchError> {
+    /// Asks the issuer for the tokens that are due.
+    async fn fetch_tokens(&self) -> Result<Issued, FetchError> {
+        let audiences = self.tokens.due();
         let credentials = self.state().credentials.clone();
-        let secret = credentials
-            .as_ref()
-            .and_then(|credentials| credentials.password.as_ref());
-        match (self.options.token(), secret) {
-            (Some((sasl, options)), Some(secret)) => {
-                token::fetch(sasl, options, secret.expose_secret()).await
+        let secret = credentials.as_ref().and_then(|all| all.password.as_ref());
+
+        // No connection asks for a token before the files are usable.
+        let (Some(sasl), Some(secret), [first, ..]) = (&self.options.sasl, secret, &*audiences)
+        else {
+            return Ok(Issued::new());
+        };
+
+        let secret = secret.expose_secret();
+        match &sasl.issuer {
+            Some(Issuer::IdentityProvider(options)) => {
+                let token = oauth::fetch(sasl, options, secret).await?;
+                Ok([(first.clone(), Ok(token))].into())
             }
-            _ => {
-                let error = self.state().file_error.clone();
-                let unread = || {
-                    AuthenticationError::new(
-                        AuthenticationFailure::UnusableFile,
-                        "the secret has not been read yet",
-                    )
-                };
-                Err(FetchError {
-                    error: error.unwrap_or_else(unread),
-                    retry_after: None,
-                })
+            Some(Issuer::Kdc(options)) => kerberos::fetch(sasl, options, secret, audiences).await,
+            None => Ok(Issued::new()),
+        }
+    }
+
+    /// Fetches the tokens that are due. Returns how long to wait until the next request.
+    async fn refresh_tokens(&self) -> Duration {
+        match self.fetch_tokens().await {
+            Ok(issued) => {
+                self.state()
+                    .failed_authentications
+                    .retain(|_, failed| failed.error.failure != AuthenticationFailure::NoToken);
+                self.tokens.note_issued(issued)
+            }
+            Err(error) => {
+                let text = &error.to_string();
+                let last = self.tokens.problem();
+                if last.is_none_or(|(last, _)| last.text != *text) {
+                    tracing::warn!("{}", (self.reword)(text));
+                }
+                self.tokens.note_error(error)
             }
         }
     }
@@ -638,6 +623,7 @@ impl Shared {
                 state.file_error = None;
                 // The new files may fix the failed authentications, so allow new attempts at once.
                 state.failed_authentications.clear();
+                self.tokens.fetch_now.notify_one();
             }
             Err(error) => {
                 tracing::warn!("{}", (self.reword)(&error.text));
@@ -665,46 +651,10 @@ async fn keep_files_current(shared: Weak<Shared>, check_files_now: Arc<Notify>) 
 }
 
 /// Fetches each token before the last one expires, until all connections are gone.
-async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) {
-    let mut retry_after = FETCH_RETRY_AFTER;
-    loop {
-        let Some(shared) = shared.upgrade() else {
-            return;
-        };
-
-        let delay = match shared.fetch_token().await {
-            Ok(token) => {
-                retry_after = FETCH_RETRY_AFTER;
-                let delay = token.refresh_after;
-                shared.token.send_replace(TokenState {
-                    token: Some(token),
-                    error: None,
-                });
-                shared
-                    .state()
-                    .failed_authentications
-                    .retain(|_, failed| failed.error.failure != AuthenticationFailure::NoToken);
-                delay
-            }
-            Err(FetchError {
-                error,
-                retry_after: long_pause,
-            }) => {
-                let is_new = shared.token.borrow().error.as_ref() != Some(&error);
-                if is_new {
-                    tracing::warn!("{}", (shared.reword)(&error.text));
-                }
-                shared.token.send_modify(|state| state.error = Some(error));
-                let delay = long_pause.unwrap_or(retry_after);
-                retry_after = retry_after.saturating_mul(2).min(FETCH_RETRY_AFTER_MAX);
-                delay
-            }
-        };
-
-        drop(shared);
-        // Fetch the next token early if an authentication fails, because the token or the secret
-        // may no longer be valid.
-        let _ = tokio::time::timeout(delay, fetch_token_now.notified()).await;
-        tokio::time::sleep(FETCH_RETRY_AFTER).await;
+async fn keep_tokens_current(shared: Weak<Shared>, fetch_now: Arc<Notify>) {
+    while let Some(alive) = shared.upgrade() {
+        let pause = alive.refresh_tokens().await;
+        drop(alive);
+        wait_for_next_fetch(pause, &fetch_now).await;
     }
 }

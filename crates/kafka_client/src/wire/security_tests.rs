@@ -218,9 +218,13 @@ async fn refused_certificates_are_explained() {
             "subjectAltName=DNS:localhost",
         ),
         (
-            authority.issue(&[], |_| {}),
+            authority.issue(&[], |params| {
+                params
+                    .distinguished_name
+                    .push(DnType::CommonName, "kafka-1")
+            }),
             AuthenticationFailure::WrongHostName,
-            "only in the subject",
+            "valid for \"kafka-1\", but not for localhost",
         ),
     ];
 
@@ -252,6 +256,20 @@ async fn certificates_that_java_accepts_are_accepted() {
     open(&peer, &security(Some(unchecked.clone()), None))
         .await
         .unwrap();
+
+    // The common name counts if there is no other name. Some people mark each certificate as an
+    // authority.
+    for odd in [
+        authority.issue(&[], |_| {}),
+        authority.issue(&["localhost"], |params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)
+        }),
+    ] {
+        let peer = tls_listener(&broker, &odd, None).await;
+        open(&peer, &security(Some(authority.tls()), None))
+            .await
+            .unwrap();
+    }
 
     // Even if the host name is not checked, the certificate must be signed by a trusted authority.
     let other = Authority::new();
@@ -285,6 +303,26 @@ async fn certificates_that_java_accepts_are_accepted() {
         ..authority.tls()
     };
     open(&peer, &security(Some(trusted), None)).await.unwrap();
+}
+
+#[tokio::test]
+async fn trusted_certificate_of_a_client_vouches_for_no_other() {
+    let broker = plain_broker().await;
+    let key = KeyPair::generate().unwrap();
+    let params = CertificateParams::default();
+    let client = Authority {
+        folder: tempfile::tempdir().unwrap(),
+        certificate: params.self_signed(&key).unwrap(),
+        issuer: Issuer::new(params, key),
+    };
+    client.write("ca.crt", &client.certificate.pem());
+
+    for hosts in [&["localhost"][..], &[]] {
+        let peer = tls_listener(&broker, &client.issue(hosts, |_| {}), None).await;
+        let (failure, text) =
+            authentication_error(&peer, &security(Some(client.tls()), None)).await;
+        assert_eq!(failure, AuthenticationFailure::UnknownAuthority, "{text}");
+    }
 }
 
 #[tokio::test]
@@ -411,7 +449,7 @@ fn plain_sasl_options(folder: &Path) -> SaslOptions {
         mechanism: SaslMechanism::Plain,
         user: "tanist".to_owned(),
         password_file: folder.join("password"),
-        token: None,
+        issuer: None,
         extensions: BTreeMap::new(),
     }
 }

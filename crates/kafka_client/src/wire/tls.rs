@@ -1,8 +1,4 @@
-//! TLS connections to Kafka.
-//!
-//! The brokers' certificates were made for Java clients, so Tanist differs from rustls' own checks
-//! in three ways, as Java does. A certificate that is itself in the trust file is accepted, the
-//! check of the host name can be switched off, and TLS 1.2 is allowed.
+//! TLS connections to Kafka, and what to do when one fails.
 
 use std::io;
 use std::path::Path;
@@ -11,21 +7,18 @@ use std::time::Duration;
 
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tanist_platform::text_file;
 use tanist_platform::tls::crypto_provider;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
-use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, Error, RootCertStore,
 };
 
+use super::certificates::{self, ListenerVerifier};
 use super::security::{
-    AuthenticationError, FileContents, HostNameCheck, SecurityOptions, TlsOptions, file_content,
+    AuthenticationError, FileContents, SecurityOptions, TlsOptions, file_content,
 };
 use super::{Endpoint, SECTION, Security};
 use tanist_model::kafka::authentication::{AuthenticationFailure, CertificateExpiry};
@@ -41,8 +34,9 @@ pub(super) fn connector(
     let unusable =
         |text: String| AuthenticationError::new(AuthenticationFailure::UnusableFile, text);
     let mut certificates = |key: &str, path: &Path| {
-        let content = file_content(files, key, path)?;
-        let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
+        let text = text_file::decode(file_content(files, key, path)?);
+        let certificates: Result<Vec<_>, _> =
+            CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let certificates = certificates
             .ok()
             .filter(|certificates| !certificates.is_empty())
@@ -65,9 +59,7 @@ pub(super) fn connector(
         Some(path) => certificates("tls.ca", path)?,
         None => rustls_native_certs::load_native_certs().certs,
     };
-    let mut roots = RootCertStore::empty();
-    let (usable, _) = roots.add_parsable_certificates(trusted.iter().cloned());
-    if usable == 0 {
+    if !trusted.iter().any(|der| certificates::parse(der).is_ok()) {
         return Err(unusable(match &tls.ca {
             Some(path) => format!(
                 "{} contains no valid certificate: correct {SECTION}.tls.ca",
@@ -86,20 +78,17 @@ pub(super) fn connector(
         )
     };
 
-    let provider = Arc::new(crypto_provider());
-    let webpki =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-            .build()
-            .map_err(|error| {
-                AuthenticationError::new(
-                    AuthenticationFailure::TlsFailed,
-                    format!("TLS cannot be used: {error}"),
-                )
-            })?;
+    let may_be_root = |der: &&CertificateDer<'_>| {
+        certificates::parse(der).is_ok_and(|root| certificates::may_be_root(&root))
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().filter(may_be_root).cloned());
 
+    let provider = Arc::new(crypto_provider());
     let verifier = ListenerVerifier {
-        webpki,
         trusted,
+        roots,
+        algorithms: provider.signature_verification_algorithms,
         host_name_check: tls.host_name_check,
     };
     let config = ClientConfig::builder_with_provider(provider)
@@ -112,29 +101,48 @@ pub(super) fn connector(
         None => config.with_no_client_auth(),
         Some((certificate, key)) => {
             let chain = certificates("tls.cert", certificate)?;
-            let key_content = file_content(files, "tls.key", key)?;
-            let private_key = PrivateKeyDer::from_pem_slice(key_content)
-                .map_err(|_error| unusable(key_problem(key, key_content)))?;
-            config.with_client_auth_cert(chain, private_key).map_err(|error| {
+            let key_text = text_file::decode(file_content(files, "tls.key", key)?);
+            let private_key = PrivateKeyDer::from_pem_slice(key_text.as_bytes())
+                .map_err(|_error| unusable(key_problem(key, &key_text)))?;
+            let own = certified_key(chain, private_key).map_err(|problem| {
                 unusable(format!(
-                    "{} and {} do not belong together ({error}): correct {SECTION}.tls.cert and \
-                     {SECTION}.tls.key",
+                    "{} and {} {problem}: correct {SECTION}.tls.cert and {SECTION}.tls.key",
                     certificate.display(),
                     key.display()
                 ))
-            })?
+            })?;
+            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
     };
 
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-fn key_problem(path: &Path, content: &[u8]) -> String {
+/// Joins this node's certificates and its key. rustls would refuse a certificate of version 1.
+fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<CertifiedKey, &'static str> {
+    let key = crypto_provider().key_provider.load_private_key(key).or(Err(
+        "cannot be used, because the key is not RSA with at least 2048 bits, P-256, P-384, P-521 \
+         or Ed25519",
+    ))?;
+
+    let own = chain
+        .first()
+        .and_then(|first| certificates::parse(first).ok());
+    if own.is_none_or(|own| key.public_key() != Some(certificates::public_key(&own))) {
+        return Err("do not belong together");
+    }
+    Ok(CertifiedKey::new(chain, key))
+}
+
+fn key_problem(path: &Path, text: &str) -> String {
     let path = path.display();
-    if content.windows(9).any(|word| word == b"ENCRYPTED") {
+    if text.contains("ENCRYPTED") {
         format!(
-            "{path} is encrypted: decrypt it with `openssl pkey -in {path} -out new.key`, and \
-             set {SECTION}.tls.key"
+            "{path} is encrypted: decrypt it with `openssl pkey -in {path} -out new.key` and set \
+             {SECTION}.tls.key, or let `tanist config import` do both"
         )
     } else {
         format!("{path} contains no private key in PEM format: correct {SECTION}.tls.key")
@@ -143,8 +151,8 @@ fn key_problem(path: &Path, content: &[u8]) -> String {
 
 /// Returns when the first certificate in a PEM file expires.
 pub fn certificate_file_expiry(path: &Path) -> Option<CertificateExpiry> {
-    let content = std::fs::read(path).ok()?;
-    let certificates = CertificateDer::pem_slice_iter(&content).filter_map(Result::ok);
+    let text = text_file::read(path).ok()?;
+    let certificates = CertificateDer::pem_slice_iter(text.as_bytes()).filter_map(Result::ok);
     let name = path.display().to_string();
     certificates
         .filter_map(|certificate| certificate_expiry(&certificate, &name))
@@ -153,7 +161,7 @@ pub fn certificate_file_expiry(path: &Path) -> Option<CertificateExpiry> {
 
 /// Returns when a certificate expires. `name` is its file, or the address of its listener.
 fn certificate_expiry(certificate: &CertificateDer<'_>, name: &str) -> Option<CertificateExpiry> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let parsed = certificates::parse(certificate).ok()?;
     let validity = parsed.validity();
     let begin = validity.not_before.timestamp();
     let end = validity.not_after.timestamp();
@@ -173,7 +181,9 @@ pub(super) async fn connect(
     peer: &Endpoint,
     stream: TcpStream,
 ) -> io::Result<Result<TlsStream<TcpStream>, AuthenticationError>> {
-    let Ok(name) = ServerName::try_from(peer.host.clone()) else {
+    // The zone of an IPv6 address belongs to this machine, so no certificate has it.
+    let host = peer.host.split('%').next().unwrap_or_default();
+    let Ok(name) = ServerName::try_from(host.to_owned()) else {
         let text = format!(
             "{:?} is not a valid host name: correct advertised.listeners",
             peer.host
@@ -340,8 +350,8 @@ fn explain_certificate(
         }
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
             let text = format!(
-                "the listener's certificate names its host only in the subject, which is \
-                 obsolete: issue it again with subjectAltName={}:{host}, or set \
+                "the listener's certificate has no subjectAltName for {host}: connect by the name \
+                 in its subject, issue it again with subjectAltName={}:{host}, or set \
                  {SECTION}.tls.verify_hostname = false",
                 san_kind(host)
             );
@@ -357,6 +367,10 @@ fn explain_certificate(
             );
             (AuthenticationFailure::WrongHostName, text)
         }
+        CertificateError::Other(why) => (
+            AuthenticationFailure::TlsFailed,
+            format!("the listener's certificate is not usable ({why}): issue it again"),
+        ),
         other => (
             AuthenticationFailure::TlsFailed,
             format!("the listener's certificate is not usable ({other}): issue it again"),
@@ -364,11 +378,6 @@ fn explain_certificate(
     };
 
     AuthenticationError::new(failure, text)
-}
-
-fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
-    x509_parser::parse_x509_certificate(certificate)
-        .is_ok_and(|(_, parsed)| parsed.subject().as_raw() == parsed.issuer().as_raw())
 }
 
 fn san_kind(host: &str) -> &'static str {
@@ -383,82 +392,4 @@ fn date(time: UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds)
         .map_or_else(|_| "an unknown date".to_owned(), |time| time.to_string())
-}
-
-/// Checks the certificates of listeners.
-#[derive(Debug)]
-struct ListenerVerifier {
-    webpki: Arc<WebPkiServerVerifier>,
-    /// The certificates in the trust file.
-    trusted: Vec<CertificateDer<'static>>,
-    host_name_check: HostNameCheck,
-}
-
-impl ServerCertVerifier for ListenerVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.trusted.contains(end_entity) {
-            // Accept a certificate that is itself in the trust file, as Java does. WebPKI would
-            // refuse it if it is self-signed and marked as an authority.
-            return match self.host_name_check {
-                HostNameCheck::On => {
-                    verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)
-                        .map(|()| ServerCertVerified::assertion())
-                }
-                HostNameCheck::Off => Ok(ServerCertVerified::assertion()),
-            };
-        }
-
-        match self.webpki.verify_server_cert(
-            end_entity,
-            intermediates,
-            server_name,
-            ocsp_response,
-            now,
-        ) {
-            // WebPKI checks the host name last, so this error means that all other checks have
-            // passed.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.host_name_check == HostNameCheck::Off => Ok(ServerCertVerified::assertion()),
-            // WebPKI returns `Other` for a self-signed certificate that is marked as an authority.
-            // Report it as an unknown issuer, like other self-signed certificates.
-            Err(Error::InvalidCertificate(CertificateError::Other(_)))
-                if is_self_signed(end_entity) =>
-            {
-                Err(CertificateError::UnknownIssuer.into())
-            }
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki
-            .verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki
-            .verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.webpki.supported_verify_schemes()
-    }
 }

@@ -202,7 +202,7 @@ impl Body {
                 | ChangeRequest::Recover {
                     scope: RecoveryScope::Topic(topic) | RecoveryScope::Partition { topic, .. },
                 } => topic == wanted,
-                ChangeRequest::Reassign { replicas } => replicas.contains_key(wanted),
+                ChangeRequest::Reassign { replicas, .. } => replicas.contains_key(wanted),
                 _ => false,
             },
             _ => false,

@@ -252,21 +252,38 @@ impl fmt::Display for ExportCheck {
 
 const LINE_BYTES_MAX: usize = PIECES_MAX as usize * ENTRY_BYTES_MAX + 256;
 
-/// Splits input into lines without newlines. It cuts lines that are longer than any record; the
-/// parser then rejects them.
-pub fn read_lines(mut from: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    std::iter::from_fn(move || {
-        let mut line = Vec::new();
-        let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
-        match from.by_ref().take(limit).read_until(b'\n', &mut line) {
-            Ok(0) => None,
-            Ok(_) => {
-                line.pop_if(|byte| *byte == b'\n');
-                Some(Ok(line))
+/// Splits input into lines without their line ends, which may be those of Windows. It leaves out
+/// empty lines at the end. It cuts lines that are longer than any record; the parser then rejects
+/// them.
+pub fn read_lines(from: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    read_lines_with_offsets(from).map(|line| Ok(line?.1))
+}
+
+/// Like [`read_lines`], with the offset at which each line begins.
+pub fn read_lines_with_offsets(
+    mut from: impl BufRead,
+) -> impl Iterator<Item = io::Result<(u64, Vec<u8>)>> {
+    let mut offset = 0;
+    let mut next_line = move || {
+        let start = offset;
+        loop {
+            let mut line = Vec::new();
+            let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
+            let length = from.by_ref().take(limit).read_until(b'\n', &mut line)?;
+            if length == 0 {
+                return Ok(None);
             }
-            Err(error) => Some(Err(error)),
+
+            offset += length as u64;
+            line.pop_if(|byte| *byte == b'\n');
+            line.pop_if(|byte| *byte == b'\r');
+            let next = from.fill_buf()?.first();
+            if !line.is_empty() || next.is_some_and(|byte| !b"\r\n".contains(byte)) {
+                return Ok(Some((start, line)));
+            }
         }
-    })
+    };
+    std::iter::from_fn(move || next_line().transpose())
 }
 
 /// Verifies an export. If `wanted` is given, the chain must contain this head.
@@ -359,10 +376,6 @@ pub fn verify_export(
 }
 
 fn read_header(line: &[u8]) -> Result<ExportHeader, String> {
-    if line.ends_with(b"\r") {
-        return Err("its line ends were changed to CR LF, which `dos2unix` undoes".to_owned());
-    }
-
     let header = from_canonical_bytes::<ExportHeader>(line).map_err(|error| error.to_string())?;
     if header.format != FORMAT {
         return Err(format!("its format is {:?}, not {FORMAT:?}", header.format));
@@ -436,16 +449,21 @@ mod tests {
     }
 
     #[test]
-    fn changes_by_an_editor_are_named() {
+    fn line_ends_and_empty_last_lines_change_nothing() {
         check(
             |lines| lines.iter_mut().for_each(|line| line.push(b'\r')),
             None,
-            "not an audit export: its line ends were changed to CR LF",
+            "intact: 7 records",
         );
         check(
-            |lines| lines.push(Vec::new()),
+            |lines| lines.extend([Vec::new(), vec![b'\r']]),
             None,
-            "broken: record 8 should stand in line 9, but that line is empty",
+            "intact: 7 records",
+        );
+        check(
+            |lines| lines.insert(3, Vec::new()),
+            None,
+            "broken: record 3 should stand in line 4, but that line is empty",
         );
     }
 

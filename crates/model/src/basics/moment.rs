@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::json::serde_as_text;
 use super::time::millis;
+use super::units::parse_duration;
 
 const DAY_MS: u64 = 86_400_000;
 const EPOCH: DateTime = jiff::civil::date(1970, 1, 1).to_datetime(Time::midnight());
@@ -185,7 +186,7 @@ impl FromStr for Moment {
     fn from_str(text: &str) -> Result<Self, TimeError> {
         let text = text.trim();
         let span = text.strip_suffix("ago").unwrap_or(text).trim();
-        if let Ok(span) = humantime::parse_duration(span) {
+        if let Ok(span) = parse_duration(span) {
             return Ok(Self::Ago(span));
         }
         if let Ok(day) = text.parse() {

@@ -103,6 +103,10 @@ pub enum ChangeRequest {
     #[command(skip)]
     Reassign {
         replicas: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>,
+        /// The log directories that the file names on each broker. Tanist cannot choose one, so
+        /// each must be the only one of its broker.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        log_dirs: BTreeSet<(BrokerId, String)>,
     },
     /// Restores what a change has replaced.
     #[command(about = "Restore what a change has replaced", display_order = 8)]

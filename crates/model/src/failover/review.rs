@@ -7,6 +7,7 @@ pub mod exam;
 mod rules;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,13 @@ use crate::settings::definition::SettingValue;
 
 pub use brief::{PlanStage, ReviewBrief, StatementId, StatementIdError};
 pub use rules::{CheckedPlan, HouseRule, RuleCheck, RuleId};
+
+/// The default of `llm.timeout`.
+pub const REVIEW_WAIT_DEFAULT: Duration = Duration::from_mins(2);
+
+/// How long the language model may take for a review, and the limit of `llm.timeout`. A review is
+/// still recorded if the plan no longer waits for it.
+pub const REVIEW_TIME_MAX: Duration = Duration::from_mins(5);
 
 /// What the language model said about a plan, or why it said nothing usable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,6 +18,9 @@ pub enum SaslMechanism {
     ScramSha512,
     #[serde(rename = "OAUTHBEARER")]
     OauthBearer,
+    /// Kerberos.
+    #[serde(rename = "GSSAPI")]
+    Gssapi,
 }
 
 impl SaslMechanism {
@@ -28,6 +31,7 @@ impl SaslMechanism {
             Self::ScramSha256 => "SCRAM-SHA-256",
             Self::ScramSha512 => "SCRAM-SHA-512",
             Self::OauthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 }
@@ -63,7 +67,7 @@ pub enum AuthenticationFailure {
     MechanismNotOffered,
     /// The user or the password is wrong.
     CredentialsRefused,
-    /// The identity provider gives no token.
+    /// The identity provider gives no token, or the KDC no ticket.
     NoToken,
     /// The broker could not prove that it knows the password.
     BrokerNotAuthentic,
@@ -87,7 +91,7 @@ impl AuthenticationFailure {
             Self::NoSasl => "no SASL",
             Self::MechanismNotOffered => "SASL mechanism not offered",
             Self::CredentialsRefused => "credentials refused",
-            Self::NoToken => "no token",
+            Self::NoToken => "no token or ticket",
             Self::BrokerNotAuthentic => "broker not authentic",
             Self::InvalidResponse => "invalid response during authentication",
         }

@@ -10,6 +10,7 @@ use crate::basics::ids::{BrokerId, IncidentId};
 use crate::basics::input::TopicName;
 use crate::basics::json::serde_as_text;
 use crate::basics::moment::{Day, Moment};
+use crate::basics::units::parse_duration;
 
 /// The longest question, in bytes. A topic name can have 249.
 const QUESTION_BYTES_MAX: usize = 512;
@@ -31,6 +32,8 @@ pub struct WhyQuestion {
     pub incident: Option<IncidentId>,
     /// A time in UTC.
     pub moment: Option<Moment>,
+    /// Whether `moment` was written without seconds, and so stands for a whole minute.
+    pub is_whole_minute: bool,
     pub detail: Detail,
 }
 
@@ -134,6 +137,16 @@ impl FromStr for WhyQuestion {
 }
 
 impl WhyQuestion {
+    /// Returns the second that a question about a partition's leader is about, if its time begins at
+    /// `at_ms`. A whole minute stands for its end, so that the answer covers that minute.
+    pub fn last_second_ms(&self, at_ms: u64) -> u64 {
+        if self.is_whole_minute || matches!(self.moment, Some(Moment::WholeDay(_))) {
+            at_ms.saturating_add(59_000)
+        } else {
+            at_ms
+        }
+    }
+
     /// Returns the broker if the question is about nothing else.
     pub fn only_broker(&self) -> Option<BrokerId> {
         if self.partition.is_some() || self.moment.is_some() || self.incident.is_some() {
@@ -165,7 +178,7 @@ impl WhyQuestion {
         let parsed = (1..=2).rev().find_map(|length| {
             let begin = ago.checked_sub(length)?;
             let span = words.get(begin..ago)?.join(" ");
-            Some((begin, humantime::parse_duration(&span).ok()?))
+            Some((begin, parse_duration(&span).ok()?))
         });
         let (begin, span) = parsed.ok_or_else(|| QuestionError::NoTime(text.to_owned()))?;
         self.moment = Some(Moment::Ago(span));
@@ -198,7 +211,11 @@ impl WhyQuestion {
 
         match word.parse::<Moment>() {
             Ok(Moment::WholeDay(day)) => set_once(date, Some(day), word),
-            Ok(moment) => set_once(&mut self.moment, Some(moment), word),
+            Ok(moment) => {
+                let after_hour = word.split_once(':').map(|(_, rest)| rest);
+                self.is_whole_minute = after_hour.is_some_and(|rest| rest.get(2..3) != Some(":"));
+                set_once(&mut self.moment, Some(moment), word)
+            }
             Err(_) if word.bytes().all(|byte| byte.is_ascii_digit()) => {
                 set_once(&mut self.broker, word.parse().ok(), word)
             }
@@ -274,7 +291,11 @@ impl fmt::Display for WhyQuestion {
             write!(f, " {incident}")?;
         }
         if let Some(moment) = self.moment {
-            write!(f, " {moment}")?;
+            let moment = moment.to_string();
+            match moment.strip_suffix(":00") {
+                Some(minute) if self.is_whole_minute => write!(f, " {minute}")?,
+                _ => write!(f, " {moment}")?,
+            }
         }
         if self.detail == Detail::Full {
             f.write_str(" details")?;
@@ -291,6 +312,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_time_without_seconds_covers_its_minute() {
+        for (time, last_ms) in [
+            ("15:19", 59_000),
+            ("15:19:00", 0),
+            ("2026-11-22T10:19-05:00", 59_000),
+            ("2026-11-22 15:19", 59_000),
+        ] {
+            let question: WhyQuestion = format!("orders-0 {time}").parse().unwrap();
+            assert_eq!(question.last_second_ms(0), last_ms, "{time}");
+            assert_eq!(question.to_string().parse(), Ok(question));
+        }
+    }
+
+    #[test]
     fn sentences_and_short_questions_give_the_same_result() {
         check("orders-7", "why partition orders-7");
         check(
@@ -305,13 +340,13 @@ mod tests {
             "why not b3 partition orders.eu-west-12",
         );
 
-        check("why did nothing happen at 03:12", "why 03:12:00");
-        check("2026-11-22T03:12", "why 2026-11-22T03:12:00");
+        check("why did nothing happen at 03:12", "why 03:12");
+        check("2026-11-22T03:12", "why 2026-11-22T03:12");
         check("2026-11-22T03:12:09Z", "why 2026-11-22T03:12:09");
-        check("2026-11-22 03:12", "why 2026-11-22T03:12:00");
+        check("2026-11-22 03:12", "why 2026-11-22T03:12");
         check("INC-17", "why inc-17");
         check("b2 last Tuesday", "why b2 tuesday");
-        check("yesterday at 03:12", "why yesterday 03:12:00");
+        check("yesterday at 03:12", "why yesterday 03:12");
         check("chg-31", "why inc-31");
         check("partition inc-17", "why partition inc-17");
         check("b2-0", "why partition b2-0");

@@ -14,8 +14,8 @@ use serde_json::Value as Json;
 
 use super::alert_level::AlertLevel;
 use super::mode::Mode;
-use super::topic::parse_bytes;
 use crate::basics::ids::{ClusterId, NodeId};
+use crate::basics::units::{parse_duration, parse_rate};
 use crate::kafka::authentication::SaslMechanism;
 
 /// A setting with its current value.
@@ -195,9 +195,7 @@ impl SettingValue for Duration {
     }
 
     fn from_file(written: Json) -> Result<Self, String> {
-        let span = written
-            .as_str()
-            .and_then(|text| humantime::parse_duration(text).ok());
+        let span = written.as_str().and_then(|text| parse_duration(text).ok());
         // Audit records store whole milliseconds. A finer value would change when it is read back.
         span.filter(|span| span.subsec_nanos() % 1_000_000 == 0)
             .ok_or_else(|| "expected a time in whole milliseconds, with its unit".to_owned())
@@ -228,12 +226,12 @@ impl SettingValue for Bytes {
     }
 
     fn from_file(written: Json) -> Result<Self, String> {
-        let bytes = written
-            .as_u64()
-            .or_else(|| u64::try_from(parse_bytes(written.as_str()?)?).ok());
-        bytes
+        let text = written
+            .as_str()
+            .map_or_else(|| written.to_string(), str::to_owned);
+        parse_rate(&text)
             .map(Self)
-            .ok_or_else(|| "expected a number of bytes, with its unit".to_owned())
+            .map_err(|wanted| format!("expected {wanted}"))
     }
 }
 

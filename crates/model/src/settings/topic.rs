@@ -1,7 +1,7 @@
 //! The topic settings that people can change through Tanist, with their valid values (Kafka's
 //! `TopicConfig`).
 
-use std::time::Duration;
+use crate::basics::units::{SizeError, parse_duration, parse_size};
 
 /// A setting of a topic or a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -260,7 +260,12 @@ impl KafkaSetting {
                 whole(min_ms, i64::MAX, parse_ms(text)).map(|ms| ms.to_string())
             }
             ValidValues::Bytes { min, max } => {
-                whole(min, max, parse_bytes(text)).map(|bytes| bytes.to_string())
+                let bytes = match parse_size(text) {
+                    Ok(bytes) => i64::try_from(bytes).ok(),
+                    Err(SizeError::NoSize) => text.parse().ok(),
+                    Err(doubt @ SizeError::MaybeBits) => return Err(doubt.to_string()),
+                };
+                whole(min, max, bytes).map(|bytes| bytes.to_string())
             }
             ValidValues::Count { min, max } => {
                 whole(min, max, text.parse().ok()).map(|count| count.to_string())
@@ -345,31 +350,9 @@ impl KafkaSetting {
 /// Returns a time in milliseconds: `7d`, `1500` (milliseconds) or `-1`.
 fn parse_ms(text: &str) -> Option<i64> {
     text.parse().ok().or_else(|| {
-        let span: Duration = humantime::parse_duration(text).ok()?;
+        let span = parse_duration(text).ok()?;
         i64::try_from(span.as_millis()).ok()
     })
-}
-
-/// Returns a number of bytes: `10GB`, `512 MiB`, `1000` or `-1`.
-pub fn parse_bytes(text: &str) -> Option<i64> {
-    const UNITS: [(&str, i64); 9] = [
-        ("kib", 1 << 10),
-        ("mib", 1 << 20),
-        ("gib", 1 << 30),
-        ("tib", 1 << 40),
-        ("kb", 1_000),
-        ("mb", 1_000_000),
-        ("gb", 1_000_000_000),
-        ("tb", 1_000_000_000_000),
-        ("b", 1),
-    ];
-
-    let text = text.to_lowercase();
-    let (number, unit) = UNITS
-        .iter()
-        .find_map(|(name, bytes)| Some((text.strip_suffix(name)?, *bytes)))
-        .unwrap_or((text.as_str(), 1));
-    number.trim().parse::<i64>().ok()?.checked_mul(unit)
 }
 
 fn is_share(text: &str) -> bool {
@@ -392,6 +375,10 @@ mod tests {
             ("retention.ms", "-2", None),
             ("retention.ms", "soon", None),
             ("retention.bytes", "10GB", Some("10000000000")),
+            ("retention.bytes", "1.5GB", Some("1500000000")),
+            ("retention.bytes", "-1", Some("-1")),
+            ("retention.bytes", "400Mb", None),
+            ("retention.ms", "7D", Some("604800000")),
             ("segment.bytes", "1 MiB", Some("1048576")),
             ("segment.bytes", "1kb", None),
             ("retention.bytes", "99999999999TB", None),

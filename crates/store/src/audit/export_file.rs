@@ -57,13 +57,13 @@ pub enum ExportFileError {
 }
 
 impl ExportFile {
-    /// Verifies `lines`, which must be all lines of `file`, and returns the index with the result.
+    /// Verifies `lines`, which must be all lines of `file` with their offsets, and returns the index with the result.
     /// The index is of no use unless the result is good.
     ///
     /// If the export begins after record 1, the records before it count as its first gap.
     pub fn read(
         file: File,
-        lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+        lines: impl Iterator<Item = io::Result<(u64, Vec<u8>)>>,
     ) -> Result<(Self, ExportCheck), ExportFileError> {
         let mut export = Self {
             file,
@@ -84,7 +84,7 @@ impl ExportFile {
                     drop(sender.send(line.clone()));
                 }
             });
-            verify_export(lines, None)
+            verify_export(lines.map(|line| Ok(line?.1)), None)
         })?;
         let ExportCheck::Good { header, head, gaps } = &check else {
             return Ok((export, check));
@@ -109,12 +109,9 @@ impl ExportFile {
         }
     }
 
-    fn add_all(&mut self, lines: mpsc::Receiver<Vec<u8>>) -> Result<(), ExportFileError> {
-        let mut line_start = 0;
-        for line in lines {
-            let line_end = line_start + line.len() as u64;
-            self.add(&line, line_end)?;
-            line_start = line_end + 1;
+    fn add_all(&mut self, lines: mpsc::Receiver<(u64, Vec<u8>)>) -> Result<(), ExportFileError> {
+        for (start, line) in lines {
+            self.add(&line, start + line.len() as u64)?;
         }
         Ok(())
     }

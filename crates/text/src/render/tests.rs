@@ -640,3 +640,18 @@ fn asks(question: &str, expected: Expect) {
 fn shows(shown: &OperatorResponse, expected: Expect) {
     expected.assert_eq(&answer(shown, Style::plain(110)));
 }
+
+#[test]
+fn printed_sizes_and_durations_can_be_typed() {
+    use tanist_model::basics::units::{parse_duration, parse_rate};
+
+    for bytes in [5_000, 50_000_000, 1_500_000_000, 20_000_000_000_000] {
+        let text = format!("{}/s", super::formatting::bytes_text(bytes));
+        assert_eq!(parse_rate(&text), Ok(bytes), "{text}");
+    }
+    for ms in [250, 1_250, 12_500, 145_000, 5_400_000, 90_000_000] {
+        let span = std::time::Duration::from_millis(ms);
+        let text = super::formatting::duration_text(span);
+        assert_eq!(parse_duration(&text), Ok(span), "{text}");
+    }
+}

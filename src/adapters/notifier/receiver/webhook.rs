@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use aws_lc_rs::hmac;
 use reqwest::Method;
 use reqwest::header::HeaderName;
-use ring::hmac;
 use secrecy::ExposeSecret;
 use serde_json::json;
 

@@ -770,7 +770,7 @@ async fn export_file_finds_the_same_records_as_the_store() {
     let bytes = bytes.unwrap();
     std::io::Write::write_all(&mut file, &bytes).unwrap();
 
-    let lines = tanist_model::audit::export::read_lines(bytes.as_slice());
+    let lines = tanist_model::audit::export::read_lines_with_offsets(bytes.as_slice());
     let (export, check) = ExportFile::read(file, lines).unwrap();
     assert!(check.is_good());
     let identity = Identity {

@@ -170,7 +170,7 @@ pub(crate) fn partitions(view: &PartitionsView, style: Style) -> Text {
     match view.counts.matching(view.problem).saturating_sub(shown) {
         0 => {}
         more => text.push(&wrap(
-            &format!("and {more} more: add --all to see them"),
+            &format!("and {more} more: narrow the list, or add --all in a terminal"),
             style,
         )),
     }

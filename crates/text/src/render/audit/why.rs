@@ -119,7 +119,7 @@ pub fn why(
                 || question.incident.is_some() =>
         {
             let until = match question.partition {
-                Some(_) => last_second_ms(at).saturating_add(1000),
+                Some(_) => question.last_second_ms(at).saturating_add(1000),
                 None => at.saturating_add(MINUTE_MS),
             };
             let then: Vec<_> = records
@@ -350,16 +350,6 @@ fn resolve_moment(moment: Moment, records: &[(RecordIndex, AuditRecord)]) -> Opt
     let oldest = records.iter().map(|(_, record)| record.wall_ms).min()?;
     let at = moment_ms(moment, newest);
     (oldest <= at.saturating_add(MINUTE_MS)).then_some(at)
-}
-
-/// Returns the second that a question about a partition's leader is about. A time without seconds
-/// stands for the end of its minute, so that the answer covers that minute.
-pub fn last_second_ms(at_ms: u64) -> u64 {
-    if at_ms.is_multiple_of(MINUTE_MS) {
-        at_ms.saturating_add(MINUTE_MS - 1000)
-    } else {
-        at_ms
-    }
 }
 
 /// Returns the wall-clock time in milliseconds that a person means if the newest record is from

@@ -171,7 +171,7 @@ fn sentence(request: &ChangeRequest) -> String {
         }
         // Only count the partitions. The chat has no sentence that assigns brokers to single
         // partitions.
-        ChangeRequest::Reassign { replicas } => {
+        ChangeRequest::Reassign { replicas, .. } => {
             let partitions: usize = replicas.values().map(BTreeMap::len).sum();
             format!(
                 "move {} to the listed brokers",

@@ -72,7 +72,7 @@ fn partitions_show_problem_and_replicas_that_are_behind() {
             orders-3   at min ISR               b1      b1, b2      b3 (12340 records, 41 s)
             orders-4   lagging                  b1      b1, b2, b3  b3 (12340 records, 41 s)
             orders-9   being reassigned         b1      b1, b2      b3
-            and 55 more: add --all to see them
+            and 55 more: narrow the list, or add --all in a terminal
         "#]],
     );
 }

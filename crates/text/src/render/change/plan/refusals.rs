@@ -200,10 +200,7 @@ fn reason(refusal: &ChangeRefusal) -> Text {
              in parts with `tanist change reassign`."
         ),
         ChangeRefusal::TooManyPartitions { limit, .. } => {
-            text!(
-                "One change can create 1 to {limit} partitions (setting \
-                 act.max_partitions_per_request)."
-            )
+            text!("One change can create 1 to {limit} partitions.")
         }
         ChangeRefusal::FixedPartitions { topic } => text!(
             "The number of partitions of {} must not change. Otherwise, Kafka no longer finds \

@@ -1,21 +1,18 @@
 //! Fetches tokens for OAUTHBEARER from an identity provider, with the grant `client_credentials`.
-//!
-//! The next token is fetched long before the last one expires, so that authentication never waits
-//! for the identity provider.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use form_urlencoded::Serializer;
-use reqwest::{Certificate, Client, StatusCode};
-use secrecy::SecretString;
+use reqwest::{Client, StatusCode};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::SECTION;
-use super::security::{AuthenticationError, SaslOptions};
-use tanist_model::kafka::authentication::AuthenticationFailure;
-use tanist_platform::clock;
-use tanist_platform::http_client::{http_client, read_body, root_cause};
+use super::security::SaslOptions;
+use super::tokens::{FetchError, Proof, Token};
+use tanist_platform::http_client::{authorities, http_client, read_body, root_cause};
+use tanist_platform::{clock, text_file};
 
 /// The time limit for one request to the identity provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,13 +24,6 @@ const LIFETIME_DEFAULT: Duration = Duration::from_secs(300);
 /// If a token lives long enough, the next one is fetched at least this long before it expires.
 const REFRESH_BEFORE_EXPIRY: Duration = Duration::from_secs(300);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(60);
-
-/// The pause after the first failed request. It doubles with each further failure.
-pub(super) const FETCH_RETRY_AFTER: Duration = Duration::from_millis(100);
-pub(super) const FETCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
-/// The pause before the next token request after the identity provider has refused one. A refusal
-/// will probably not end by itself.
-const REFUSED_RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// How to ask an identity provider for tokens. The client ID and its secret are the user and the
 /// password.
@@ -56,26 +46,21 @@ pub enum ClientEncoding {
     Url,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Token {
-    pub(super) value: SecretString,
-    pub(super) expires_at: Instant,
-    /// After which time to fetch the next token.
-    pub(super) refresh_after: Duration,
-}
-
-/// Why there is no token, and when to try again. `None` means soon.
-#[derive(Debug)]
-pub(super) struct FetchError {
-    pub(super) error: AuthenticationError,
-    pub(super) retry_after: Option<Duration>,
-}
-
 #[derive(Deserialize)]
 struct TokenResponse {
     access_token: String,
-    /// In seconds.
-    expires_in: Option<u64>,
+    /// In seconds. Entra ID's first version sends the number as text.
+    #[serde(default)]
+    expires_in: Value,
+}
+
+impl TokenResponse {
+    fn lifetime(&self) -> Duration {
+        let seconds = self.expires_in.to_string().trim_matches('"').parse();
+        seconds.map_or(LIFETIME_DEFAULT, |seconds: u32| {
+            Duration::from_secs(seconds.into())
+        })
+    }
 }
 
 #[derive(Deserialize)]
@@ -89,15 +74,11 @@ pub(super) async fn fetch(
     options: &TokenOptions,
     secret: &[u8],
 ) -> Result<Token, FetchError> {
-    let soon = |text: String| FetchError {
-        error: AuthenticationError::new(AuthenticationFailure::NoToken, text),
-        retry_after: None,
-    };
     let unreachable = |error: reqwest::Error| {
         // Leave the URL out of the error, because the message below names it already.
         let reason = root_cause(&error.without_url());
         let url = &options.url;
-        soon(format!(
+        FetchError::Unavailable(format!(
             "the identity provider does not respond at {url} ({reason}): start it, or correct \
              {SECTION}.oauth.token_url"
         ))
@@ -127,21 +108,17 @@ pub(super) async fn fetch(
     }
 
     let issued: TokenResponse = serde_json::from_slice(&body).map_err(|_error| {
-        soon(format!(
+        FetchError::Unavailable(format!(
             "{} returned no token: correct {SECTION}.oauth.token_url",
             options.url
         ))
     })?;
-    let lifetime = issued
-        .expires_in
-        .map_or(LIFETIME_DEFAULT, Duration::from_secs);
+    let lifetime = issued.lifetime();
 
-    // Limit the lifetime to ten years, so that the addition cannot overflow.
-    let expires_at = asked_at + lifetime.min(Duration::from_secs(10 * 365 * 86_400));
     Ok(Token {
-        value: issued.access_token.into(),
-        expires_at,
-        refresh_after: refresh_delay(lifetime),
+        proof: Proof::Bearer(issued.access_token.into()),
+        expires_at: asked_at + lifetime,
+        refresh_at: asked_at + refresh_delay(lifetime),
     })
 }
 
@@ -155,38 +132,20 @@ fn form(options: &TokenOptions) -> String {
 }
 
 async fn client(options: &TokenOptions) -> Result<Client, FetchError> {
-    let unusable = |text: String| FetchError {
-        error: AuthenticationError::new(AuthenticationFailure::UnusableFile, text),
-        retry_after: Some(REFUSED_RETRY_AFTER),
-    };
-    let builder = http_client(&options.url).timeout(FETCH_TIMEOUT);
-    let builder = match &options.ca {
-        None => builder,
-        Some(path) => {
-            let problem = |why: &str| {
-                unusable(format!(
-                    "{} {why}: correct it, or {SECTION}.oauth.tls.ca",
-                    path.display()
-                ))
-            };
-            let content = tokio::fs::read(path)
-                .await
-                .map_err(|error| problem(&format!("cannot be read ({error})")))?;
-            let certificates = Certificate::from_pem_bundle(&content);
-            let certificates = certificates
-                .ok()
-                .filter(|certificates| !certificates.is_empty());
-            builder.tls_certs_only(
-                certificates.ok_or_else(|| problem("contains no certificate in PEM format"))?,
-            )
-        }
-    };
+    let mut builder = http_client(&options.url).timeout(FETCH_TIMEOUT);
+    if let Some(path) = &options.ca {
+        let certificates = text_file::read_async(path).await.and_then(authorities);
+        builder = builder.tls_certs_only(certificates.map_err(|error| {
+            FetchError::Refused(format!(
+                "cannot use {} ({error}): correct it, or {SECTION}.oauth.tls.ca",
+                path.display()
+            ))
+        })?);
+    }
 
     builder.build().map_err(|error| {
-        unusable(format!(
-            "no HTTP client can be built ({})",
-            root_cause(&error)
-        ))
+        let cause = root_cause(&error);
+        FetchError::Refused(format!("no HTTP client can be built ({cause})"))
     })
 }
 
@@ -214,10 +173,7 @@ fn refusal(
         || status == StatusCode::REQUEST_TIMEOUT
     {
         let text = format!("the identity provider at {url} has a problem ({reason}): read its log");
-        return FetchError {
-            error: AuthenticationError::new(AuthenticationFailure::NoToken, text),
-            retry_after: None,
-        };
+        return FetchError::Unavailable(text);
     }
 
     let text = format!(
@@ -227,10 +183,7 @@ fn refusal(
         sasl.user,
         sasl.password_file.display()
     );
-    FetchError {
-        error: AuthenticationError::new(AuthenticationFailure::NoToken, text),
-        retry_after: Some(REFUSED_RETRY_AFTER),
-    }
+    FetchError::Refused(text)
 }
 
 /// Returns how long to use a token before the next one is fetched, like Kafka's Java client.
@@ -248,6 +201,54 @@ fn refresh_delay(lifetime: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lifetime_may_be_a_number_or_text_or_missing() {
+        for (field, seconds) in [
+            (r#""expires_in":3599"#, 3599),
+            (r#""expires_in":"3599""#, 3599),
+            (r#""expires_in":"soon""#, 300),
+            (r#""other":1"#, 300),
+        ] {
+            let json = format!(r#"{{"access_token":"t",{field}}}"#);
+            let response: TokenResponse = serde_json::from_str(&json).unwrap();
+            assert_eq!(response.lifetime().as_secs(), seconds, "{field}");
+        }
+    }
+
+    /// A test cannot change its own environment, so this one runs itself again.
+    #[tokio::test]
+    async fn secret_for_plain_http_goes_to_no_proxy() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        if std::env::var_os("TANIST_TEST_HAS_PROXY").is_none() {
+            let again = std::process::Command::new(std::env::current_exe().unwrap())
+                .arg("secret_for_plain_http_goes_to_no_proxy")
+                .envs([
+                    ("TANIST_TEST_HAS_PROXY", "1"),
+                    ("HTTP_PROXY", "http://127.0.0.1:1"),
+                    ("NO_PROXY", ""),
+                    ("no_proxy", ""),
+                ])
+                .output()
+                .unwrap();
+            return assert!(again.status.success(), "{again:?}");
+        }
+
+        let options = TokenOptions {
+            url: url.clone(),
+            scope: None,
+            ca: None,
+            client_encoding: ClientEncoding::Plain,
+        };
+        let request = client(&options)
+            .await
+            .unwrap()
+            .post(url)
+            .timeout(Duration::from_millis(200));
+        // The proxy would refuse the connection. The identity provider accepts it, and says nothing.
+        assert!(request.send().await.unwrap_err().is_timeout());
+    }
 
     #[test]
     fn next_token_is_fetched_early() {
