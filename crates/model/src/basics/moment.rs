@@ -146,7 +146,8 @@ impl Period {
         !self.ends_before(other.from_ms) && !other.ends_before(self.from_ms)
     }
 
-    /// Returns the part of this period that is in `other`. The two must overlap.
+    /// Returns the part of this period that is in `other`. If the two do not overlap, the result
+    /// contains no time.
     #[must_use]
     pub fn within(self, other: Self) -> Self {
         Self {
@@ -184,7 +185,8 @@ impl FromStr for Moment {
     type Err = TimeError;
 
     fn from_str(text: &str) -> Result<Self, TimeError> {
-        let text = text.trim();
+        // Tanist prints its times with this suffix.
+        let text = text.trim().trim_end_matches("UTC").trim_end();
         let span = text.strip_suffix("ago").unwrap_or(text).trim();
         if let Ok(span) = parse_duration(span) {
             return Ok(Self::Ago(span));
@@ -261,6 +263,8 @@ mod tests {
             ("7d", "12-21T03:30:00"),
             ("5 min ago", "12-28T03:25:00"),
             ("03:12", "12-28T03:12:00"),
+            ("03:12:55 UTC", "12-28T03:12:55"),
+            ("2026-11-22 03:12:55.120 UTC", "11-22T03:12:55.12"),
             ("04:12", "12-27T04:12:00"),
             ("today", "12-28T00:00:00"),
             ("yesterday 14:00", "12-27T14:00:00"),

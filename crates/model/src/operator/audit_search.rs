@@ -19,7 +19,7 @@ const LISTED_RECORDS_MAX: u32 = 1000;
 #[serde(default, deny_unknown_fields)]
 pub struct AuditSearch {
     /// List only this day (UTC), for example yesterday, tuesday or 2026-11-22
-    #[arg(long, value_name = "DAY", conflicts_with_all = ["since", "until"])]
+    #[arg(long, value_name = "DAY")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<Day>,
     /// Go back this far, for example 7d, tuesday or 2026-11-22T03:12 (UTC)
@@ -119,12 +119,21 @@ impl AuditSearch {
         usize::try_from(limit).unwrap_or(usize::MAX)
     }
 
-    /// Returns the period, or `None` if the search names no time.
+    /// Returns the period, or `None` if the search names no time. With a day, a time of day means
+    /// that time on this day.
     pub fn period(&self, now_ms: u64) -> Option<Period> {
-        let day = self.on.map(Moment::WholeDay);
-        let since = self.since.or(day);
-        let until = self.until.or(day);
-        (since.is_some() || until.is_some()).then(|| Period::between(since, until, now_ms))
+        let Some(day) = self.on else {
+            let has_time = self.since.is_some() || self.until.is_some();
+            return has_time.then(|| Period::between(self.since, self.until, now_ms));
+        };
+
+        let on_day = |moment| match moment {
+            Moment::TimeOfDay(time) => Moment::At(day, time),
+            other => other,
+        };
+        let times = Period::between(self.since.map(on_day), self.until.map(on_day), now_ms);
+        let whole_day = Some(Moment::WholeDay(day));
+        Some(times.within(Period::between(whole_day, whole_day, now_ms)))
     }
 
     /// Returns whether the node may have to read far more records than it lists.
@@ -146,5 +155,31 @@ impl AuditSearch {
         self.on = self.on.map(|day| Day::Date(day.date(now.date())));
         self.since = self.since.map(|since| since.at(now));
         self.until = self.until.map(|until| until.at(now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn day_and_times_are_combined() {
+        const MINUTE_MS: u64 = 60_000;
+        const DAY_MS: u64 = 1440 * MINUTE_MS;
+        let period = |since: &str, until: &str| {
+            let search = AuditSearch {
+                on: "1970-01-02".parse().ok(),
+                since: since.parse().ok(),
+                until: until.parse().ok(),
+                ..AuditSearch::default()
+            };
+            let Period { from_ms, to_ms } = search.period(9 * DAY_MS).unwrap();
+            (from_ms - DAY_MS, to_ms.unwrap() - DAY_MS)
+        };
+
+        assert_eq!(period("", ""), (0, DAY_MS - 1));
+        assert_eq!(period("00:30", "00:31"), (30 * MINUTE_MS, 31 * MINUTE_MS));
+        assert_eq!(period("00:30", ""), (30 * MINUTE_MS, DAY_MS - 1));
+        assert_eq!(period("9d", "00:31"), (0, 31 * MINUTE_MS));
     }
 }
