@@ -86,7 +86,8 @@ pub struct Context<'a> {
 /// Returns what a sentence means, and what the next one can refer to.
 pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let memory = memory();
-    let tokens = tokens(sentence.text());
+    let text = &things::without_thousands_separators(sentence.text());
+    let tokens = tokens(text);
     let mut readings = vec![Reading::Plain];
     for (at, token) in tokens.iter().enumerate() {
         readings.extend(
@@ -117,7 +118,7 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
         mood != Mood::Order || words.iter().any(|word| DOUBTS.contains(&word.as_str()));
     if mood != Mood::Question {
         let plain = read(Reading::Plain);
-        if let Some(wishes) = several::wishes(sentence.text(), memory, context) {
+        if let Some(wishes) = several::wishes(text, memory, context) {
             return offer_each(wishes, only_previews, focus(&plain, context.focus));
         }
         readings.extend(with_last_topic(plain, memory, context.focus));
@@ -151,7 +152,7 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
         return Interpretation::of(Meaning::NotUnderstood, context.focus.clone());
     };
 
-    guesses.extend(guesses_of_clauses(sentence.text(), whole, memory, context));
+    guesses.extend(guesses_of_clauses(text, whole, memory, context));
     let mut guesses = with_right_numbers(guesses, whole, memory);
     guesses.retain(|guess| mood != Mood::Question || !guess.is_change);
     if only_previews {

@@ -217,6 +217,40 @@ fn each_request_of_a_sentence_gets_a_choice() {
 }
 
 #[test]
+fn urgent_question_leads_to_a_command_that_shows_the_fact() {
+    for (sentence, command) in [
+        ("which broker is the active controller?", "status"),
+        (
+            "what is min.insync.replicas of orders?",
+            "partitions --topic orders",
+        ),
+        (
+            "set retention.bytes of orders to 400 Mb",
+            "change config orders retention.bytes=400Mb",
+        ),
+        ("are we losing data", "report --since 7d"),
+        ("why did i get paged", "report --since 1d"),
+        (
+            "set the retention of orders to 604,800,000 ms",
+            "change config orders retention.ms=7d",
+        ),
+    ] {
+        assert_eq!(shown(sentence), format!("tanist {command}"), "{sentence}");
+    }
+
+    for (sentence, question) in [
+        ("is it safe to reboot kafka-2", "Which broker"),
+        ("increase RF on orders by 1", "in total?"),
+    ] {
+        let found = meaning(&[sentence]);
+        assert!(
+            matches!(&found, Meaning::Unclear(open) if open.text.contains(question)),
+            "{sentence}: {found:?}"
+        );
+    }
+}
+
+#[test]
 fn request_without_topic_or_total_gets_a_question() {
     for (sentence, question) in [
         ("RF 4 and add 6 partitions", "with its topic"),

@@ -106,6 +106,28 @@ const IT: [&str; 5] = ["it", "that", "them", "its", "this"];
 
 const DAY_S: u64 = 86_400;
 
+/// Writes numbers such as 604,800,000 without their commas, which would otherwise separate clauses.
+pub(super) fn without_thousands_separators(sentence: &str) -> String {
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let plain = |word: &str| {
+        let number = word.rsplit('=').next().unwrap_or(word);
+        let number = number.trim_end_matches(|letter: char| !letter.is_ascii_digit());
+        let is_grouped = number.split_once(',').is_some_and(|(first, rest)| {
+            (1..=3).contains(&first.len())
+                && is_digits(first)
+                && rest
+                    .split(',')
+                    .all(|group| group.len() == 3 && is_digits(group))
+        });
+        if is_grouped {
+            word.replacen(number, &number.replace(',', ""), 1)
+        } else {
+            word.to_owned()
+        }
+    };
+    sentence.split_inclusive(' ').map(plain).collect()
+}
+
 /// Returns the words of a sentence without the punctuation around them.
 pub(super) fn tokens(sentence: &str) -> Vec<String> {
     // Make "+" a word of its own, so that "+6" is read as a difference and not as a total.
@@ -217,10 +239,25 @@ impl Reader<'_> {
             .or_else(|| self.topic(at, token))
             .or_else(|| self.setting(token, &small, &next))
             .or_else(|| time(&small, &next, self.context.now.date()))
+            .or_else(|| self.bits_or_bytes(at, token))
             // Do not read "3M" as a quantity: it could mean minutes or months.
             .or_else(|| {
                 self.quantity(&small, &next)
                     .filter(|_| !token.ends_with('M'))
+            })
+    }
+
+    /// Keeps a size such as "400Mb" as it was typed, so that the command asks whether it means bits.
+    fn bits_or_bytes(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
+        let has_bits = |text: &str| {
+            let unit = text.trim_start_matches(|letter| matches!(letter, '0'..='9' | '.'));
+            unit != text && ["Kb", "Mb", "Gb", "Tb"].contains(&unit.trim_end_matches("/s"))
+        };
+        let with_next = self.tokens.get(at + 1).map(|next| format!("{token}{next}"));
+        [(1, Some(token.to_owned())), (2, with_next)]
+            .into_iter()
+            .find_map(|(length, text)| {
+                Some((length, Kind::Size, text.filter(|text| has_bits(text))?))
             })
     }
 
@@ -425,6 +462,10 @@ impl Reader<'_> {
         let with_unit = |value: u64, unit: &str| {
             let (kind, text) = match period_unit(unit) {
                 Some(seconds) => (Kind::Period, period_text(value.checked_mul(seconds)?)),
+                None if unit == "ms" && value.is_multiple_of(1000) => {
+                    (Kind::Period, period_text(value / 1000))
+                }
+                None if unit == "ms" => (Kind::Period, format!("{value}ms")),
                 None => (Kind::Size, format!("{value}{}", size_unit(unit)?)),
             };
             Some((kind, text))
