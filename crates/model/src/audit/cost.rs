@@ -333,16 +333,9 @@ impl CostMeter {
             self.has_planned_election |= plan.elections().next().is_some();
         }
 
-        match decision.verdict {
-            DecidedAction::Act { .. } | DecidedAction::DoNothing(_) => {
-                return self.end_approval(at);
-            }
-            DecidedAction::AwaitApproval { .. }
-                if self.ended.is_none() || self.ongoing.is_some() =>
-            {
-                self.asked_at.get_or_insert(at);
-            }
-            DecidedAction::AwaitApproval { .. } | DecidedAction::WouldAct => {}
+        self.note_wait_for_person(decision, at);
+        if let DecidedAction::Act { .. } | DecidedAction::DoNothing(_) = decision.verdict {
+            return;
         }
 
         // A plan that waits for approval gives no estimate for mode `auto`. Its audit record does
@@ -351,6 +344,20 @@ impl CostMeter {
             && decision.plan.as_ref().is_some_and(frees_all_partitions)
         {
             self.planned_at.get_or_insert(at);
+        }
+    }
+
+    /// Adds only whether a decision makes writes wait for a person. The decision can be from another
+    /// incident, if its plan also replaces the broker of this one.
+    pub fn note_wait_for_person(&mut self, decision: &Decision, at: LogTime) {
+        match decision.verdict {
+            DecidedAction::Act { .. } | DecidedAction::DoNothing(_) => self.end_approval(at),
+            DecidedAction::AwaitApproval { .. }
+                if self.ended.is_none() || self.ongoing.is_some() =>
+            {
+                self.asked_at.get_or_insert(at);
+            }
+            DecidedAction::AwaitApproval { .. } | DecidedAction::WouldAct => {}
         }
     }
 

@@ -1,5 +1,6 @@
 //! Folds the audit records of an incident into one summary for each of its failures.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::leaders::{self, Leaders, PresentLeaders};
@@ -114,9 +115,14 @@ impl<'a> IncidentSummary<'a> {
         let &(index, first) = indexed.first()?;
         let opened = finding_of(&first.body)?;
 
+        let with_joint = with_joint_plans(id, opened.broker, index, records);
         let mut meter = CostMeter::default();
-        for record in &own {
-            meter.note(record);
+        for record in &with_joint {
+            if record.incident == Some(id) {
+                meter.note(record);
+            } else if let Some(decision) = decision_of(&record.body) {
+                meter.note_wait_for_person(decision, record.at);
+            }
         }
         let kind = meter.kind().unwrap_or(opened.kind);
 
@@ -136,7 +142,12 @@ impl<'a> IncidentSummary<'a> {
             }),
             _ => None,
         });
-        let response = response(&own);
+        let response = match response(&own) {
+            IncidentResponse::NoAction(Inaction::InPlanFor(_)) if has_asked(id, &with_joint) => {
+                IncidentResponse::AwaitedApproval
+            }
+            response => response,
+        };
 
         // If Tanist has left partitions to Kafka, the outage lasted until Kafka's own failover. Use
         // that measured time as the figure for Kafka alone. An estimate beside it would be a second
@@ -199,7 +210,7 @@ impl<'a> IncidentSummary<'a> {
                 cost,
                 other_brokers: &meter.brokers - &[opened.broker].into(),
                 unseen: meter.unseen,
-                interventions: interventions(&own),
+                interventions: interventions(&with_joint),
             },
         })
     }
@@ -234,6 +245,47 @@ pub(super) fn last_failure<'a>(
         .iter()
         .rposition(|(_, record)| opens_failure(id, record));
     own.split_off(start.unwrap_or(own.len()))
+}
+
+/// Returns the audit records of the failure that begins at `opening`, together with those of other
+/// incidents about plans that also replace its `broker`.
+fn with_joint_plans<'a>(
+    id: IncidentId,
+    broker: BrokerId,
+    opening: RecordIndex,
+    records: &[IndexedRecord<'a>],
+) -> Vec<&'a AuditRecord> {
+    let mut joint_plans = BTreeSet::new();
+    let mut has_ended = false;
+    let mut found = Vec::new();
+    for &(_, record) in records.iter().filter(|(index, _)| *index >= opening) {
+        let belongs = match &record.body {
+            body if record.incident == Some(id) => {
+                has_ended |= matches!(body, Body::IncidentClosed { .. });
+                true
+            }
+            _ if has_ended => false,
+            Body::Decided(decision) => {
+                let plan = decision.plan.as_ref();
+                let is_joint = plan.is_some_and(|plan| plan.also_failed.contains_key(&broker));
+                joint_plans.extend(decision.plan_digest.filter(|_| is_joint));
+                is_joint
+            }
+            Body::Approved { plan, .. } | Body::Rejected { plan, .. } => joint_plans.contains(plan),
+            _ => false,
+        };
+        found.extend(belongs.then_some(record));
+    }
+    found
+}
+
+/// Returns whether the plan of another incident than `id` has waited for a person.
+fn has_asked(id: IncidentId, records: &[&AuditRecord]) -> bool {
+    records
+        .iter()
+        .filter(|record| record.incident != Some(id))
+        .filter_map(|record| decision_of(&record.body))
+        .any(|decision| matches!(decision.verdict, DecidedAction::AwaitApproval { .. }))
 }
 
 /// Returns whether a broker was also Kafka's active controller. It has the same ID in both roles.
