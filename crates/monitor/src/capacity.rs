@@ -9,7 +9,7 @@ use tanist_model::basics::ids::{PartitionId, TopicId};
 use tanist_model::kafka::metadata::Topic;
 use tanist_model::operator::query::Traffic;
 use tanist_model::settings::topic::RETENTION_MS;
-use tanist_observe::disk_growth::{DiskOutlook, Retention, disk_outlooks};
+use tanist_observe::disk_growth::{DiskOutlook, Retention, disk_outlooks, is_compacted};
 
 /// An answer lists at most this many topics.
 const TOPICS_MAX: usize = 300;
@@ -126,6 +126,7 @@ impl Monitor {
             bytes_in_per_s,
             has_known_settings: readings.topic_settings.contains_key(&id),
             retention: retention.time,
+            is_compacted: readings.topic_settings.get(&id).is_some_and(is_compacted),
             settings,
         }
     }

@@ -14,13 +14,13 @@ use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::replication::TightThrottle;
 use tanist_model::kafka::authentication::CertificateExpiry;
-use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Topic};
+use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata, Partition, Topic};
 use tanist_model::operator::query::{FailureTarget, Traffic};
 use tanist_model::settings::topic::CLEANUP_POLICY;
 use tanist_observe::applications::Application;
 use tanist_observe::disk_growth::{NEARLY_FULL_PERCENT, disk_outlooks, tiered_topics};
 use tanist_observe::forecast::{
-    Consequence, Forecast, brokers_without_rack, racks, single_brokers, topic_counts,
+    Forecast, brokers_without_rack, racks, single_brokers, topic_counts,
 };
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::{CurrentMetadata, Readings};
@@ -237,10 +237,11 @@ fn uneven_racks(
     fresh: &FreshFailures,
     by_rack: &BTreeMap<Rack, Forecast>,
 ) -> Vec<Risk> {
+    let racks = racks(metadata);
     let mut risks = Vec::new();
     for (rack, forecast) in by_rack {
         let mut one_rack = Topics::default();
-        let mut uneven = Topics::default();
+        let mut uneven: BTreeMap<bool, Topics<'_>> = BTreeMap::new();
         for id in forecast.offline.iter().chain(&forecast.under_min_isr) {
             let topic = metadata.topics.get(&id.topic);
             let (Some(partition), Some(topic)) = (metadata.partitions.get(id), topic) else {
@@ -253,18 +254,17 @@ fn uneven_racks(
                     .get(broker)
                     .is_some_and(|known| known.rack.as_ref() == Some(rack))
             };
-            let row = (id, partition, Some(topic));
-            let present = fresh.outlook(metadata, row);
-            // The racks are not the reason if the partition stops only because of a throttle.
-            let lacks_replicas = matches!(
-                fresh.consequence(metadata, row, present, |broker| is_in_rack(&broker)),
-                Consequence::Worse(then) if !then.accepts_writes()
-            );
+            // The racks are not the reason if the partition stops only because of a throttle, or of a
+            // broker that has failed already.
+            let elsewhere = partition.replicas.iter().filter(|id| !is_in_rack(id));
+            let lacks_replicas = elsewhere.count() < partition.min_isr(Some(topic)).unwrap_or(1);
+            let present = fresh.outlook(metadata, (id, partition, Some(topic)));
 
             if partition.replicas.len() > 1 && partition.replicas.iter().all(is_in_rack) {
                 one_rack.add(topic);
             } else if lacks_replicas && present.settled == Availability::Full {
-                uneven.add(topic);
+                let can_be_spread = can_be_spread(partition, topic, &racks, by_rack.len());
+                uneven.entry(can_be_spread).or_default().add(topic);
             }
         }
 
@@ -272,13 +272,30 @@ fn uneven_racks(
             rack: rack.clone(),
             topics,
         }));
-        risks.extend(uneven.risk(|topics| Risk::UnevenRacks {
-            rack: rack.clone(),
-            topics,
-        }));
+        for (can_be_spread, topics) in uneven {
+            risks.extend(topics.risk(|topics| Risk::UnevenRacks {
+                rack: rack.clone(),
+                topics,
+                can_be_spread,
+            }));
+        }
     }
 
     risks
+}
+
+/// Returns whether some rack has no replica of a partition, and the partition would survive the
+/// failure of any rack if its replicas were spread evenly.
+fn can_be_spread(
+    partition: &Partition,
+    topic: &Topic,
+    racks: &BTreeMap<BrokerId, Rack>,
+    rack_count: usize,
+) -> bool {
+    let replicas = &partition.replicas;
+    let used: BTreeSet<&Rack> = replicas.iter().filter_map(|id| racks.get(id)).collect();
+    let surviving = replicas.len().minus(replicas.len().div_ceil(rack_count));
+    used.len() < rack_count && partition.min_isr(Some(topic)).unwrap_or(1) <= surviving
 }
 
 fn controller_majority(readings: &Readings) -> Option<Risk> {

@@ -187,7 +187,7 @@ fn too_few_or_lagging_replicas_are_risks() {
             1.  b3 is out of sync. If one more broker fails, 6 partitions of t1 refuse writes with acks=all.
                 Do not restart any other broker. Details: tanist partitions --at-min-isr
 
-            2.  50 partitions of t9 have only one replica. If its broker fails, consumer groups and transactions stop.
+            2.  50 partitions of t9 have only one replica. If its broker fails, the parts of Kafka that use it stop.
                 Add replicas: tanist change replicas t9 3
 
             3.  2 partitions of t1 have only one replica. If its broker fails, clients can neither write nor read. If its
@@ -213,6 +213,18 @@ fn too_few_or_lagging_replicas_are_risks() {
 }
 
 #[test]
+fn replicas_are_spread_only_if_a_rack_is_left_for_them() {
+    let can_be_spread = |last_rack: &str| {
+        let brokers = "broker b1 rack a\nbroker b2 rack a\nbroker b3 rack b\nbroker b4 rack";
+        let partition = "p0 led b1 of 1,2,3 isr 1,2,3 min 2";
+        let monitor = monitor_at(START, &format!("{brokers} {last_rack}\n{partition}\n"));
+        !risks(&monitor, START, 3).risks[0].is_urgent()
+    };
+    assert!(can_be_spread("c"));
+    assert!(!can_be_spread("b"));
+}
+
+#[test]
 fn replicas_that_share_a_rack_are_a_risk() {
     let brokers = "broker b1 rack a\nbroker b2 rack a\nbroker b3 rack a\nbroker b4 rack b\n";
     let monitor = monitor_at(
@@ -228,8 +240,10 @@ fn replicas_that_share_a_rack_are_a_risk() {
             1.  6 partitions of t1 have all replicas in rack a. If it fails, they have no leader.
                 Tanist can move one replica of each to another rack: tanist advise
 
-            2.  1 partition of t1 refuses writes with acks=all if rack a fails, because most of their replicas are there.
-                Tanist can spread the replicas over three racks: tanist advise
+            2.  1 partition of t1 refuses writes with acks=all if rack a fails, because the other racks have fewer
+                  replicas than min.insync.replicas.
+                Add brokers in another rack, and move replicas there. Or lower min.insync.replicas, and accept that fewer
+                  failed disks can then lose acknowledged records.
 
             What stops if one broker or rack fails now
             FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  TOPICS

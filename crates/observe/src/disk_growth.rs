@@ -49,10 +49,7 @@ impl Retention {
     /// zero, which stands for no growth: it keeps one record of each key, so its size hardly
     /// changes.
     pub fn of(settings: &BTreeMap<String, String>) -> Self {
-        if settings
-            .get(CLEANUP_POLICY)
-            .is_some_and(|policy| policy == "compact")
-        {
+        if is_compacted(settings) {
             return Self {
                 time: Some(Duration::ZERO),
                 partition_bytes: None,
@@ -89,6 +86,13 @@ impl Retention {
             .map(|time| bytes_per_s.saturating_mul(time.as_secs()));
         by_time.into_iter().chain(self.partition_bytes).min()
     }
+}
+
+/// Returns whether Kafka only compacts a topic with these settings, and deletes nothing by age.
+pub fn is_compacted(settings: &BTreeMap<String, String>) -> bool {
+    settings
+        .get(CLEANUP_POLICY)
+        .is_some_and(|policy| policy == "compact")
 }
 
 /// Returns whether a topic with these settings has tiered storage.

@@ -73,6 +73,9 @@ pub struct TopicSize {
     /// How long Kafka keeps records. `None` means without limit, if the settings are known.
     #[serde(with = "OptionalMillis", rename = "retention_ms")]
     pub retention: Option<Duration>,
+    /// Whether Kafka only compacts the topic, and deletes nothing by age. `retention` is then zero.
+    #[serde(default)]
+    pub is_compacted: bool,
     /// The settings that differ from the defaults of the brokers.
     pub settings: BTreeMap<String, String>,
 }

@@ -140,6 +140,9 @@ pub enum Risk {
     UnevenRacks {
         rack: Rack,
         topics: TopicCounts,
+        /// Whether moving replicas to the racks that have none of them ends the risk.
+        #[serde(default)]
+        can_be_spread: bool,
     },
     StalledReassignment {
         #[serde(with = "Millis", rename = "stalled_for_ms")]
@@ -238,9 +241,9 @@ impl Risk {
             | Self::OneReplica { .. }
             | Self::NoSpareReplica { .. }
             | Self::OneRack { .. }
-            | Self::UnevenRacks { .. }
             | Self::FewReplicas { .. }
             | Self::UnevenLeaders { .. } => false,
+            Self::UnevenRacks { can_be_spread, .. } => !can_be_spread,
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::cause::{CoordinatorState, KafkaHealth};
 use super::position::Position;
@@ -17,7 +16,7 @@ use tanist_model::basics::similar::similar;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::operator::query::GroupQuery;
 use tanist_observe::applications::TopicsByGroup;
-use tanist_observe::disk_growth::Retention;
+use tanist_observe::disk_growth::{Retention, is_compacted};
 use tanist_text::render::answer::groups::{
     GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped,
 };
@@ -405,7 +404,7 @@ impl Group {
 /// a compacted topic, which keeps the newest record of each key. Nor does it in a repartition
 /// topic, from which Kafka Streams deletes the records that it has read.
 fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
-    let retention = kafka.context.topic_settings.get(&topic).map(Retention::of);
+    let settings = kafka.context.topic_settings.get(&topic);
     let name = kafka
         .context
         .metadata
@@ -415,7 +414,7 @@ fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
     !REPARTITION_SUFFIXES
         .iter()
         .any(|suffix| name.ends_with(suffix))
-        && retention.is_none_or(|known| known.time != Some(Duration::ZERO))
+        && !settings.is_some_and(is_compacted)
 }
 
 /// Returns how many unread records Kafka has deleted, or `None` if no records are lost or at risk.

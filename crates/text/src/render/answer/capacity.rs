@@ -158,10 +158,8 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
 pub fn kept_for(topic: &TopicSize) -> String {
     match topic.retention {
         None if !topic.has_known_settings => "not known".to_owned(),
+        _ if topic.is_compacted => "compacted".to_owned(),
         None => "no limit".to_owned(),
-        // A retention of zero stands for a compacted topic, in which Kafka keeps the newest record
-        // of each key.
-        Some(time) if time.is_zero() => "compacted".to_owned(),
         Some(time) => duration_text(time),
     }
 }

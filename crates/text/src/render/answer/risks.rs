@@ -9,6 +9,7 @@ use tanist_model::answer::risk::{FailureForecast, LeaderRemedy, NoOffsetsTopic, 
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::hidden::HiddenPartitions;
+use tanist_model::kafka::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::{FailureTarget, PartitionProblem};
 use tanist_model::settings::topic::{CLEANUP_POLICY, LOCAL_RETENTION_MS, MIN_ISR, RETENTION_MS};
@@ -193,9 +194,12 @@ fn problem(risk: &Risk) -> String {
             names(topics)
         ),
         Risk::InternalTopicOneReplica { topics } => format!(
-            "{} {} only one replica. If its broker fails, consumer groups and transactions stop.",
+            "{} {} only one replica. If its broker fails, {} stop.",
             partitions(topics),
-            have(topics)
+            have(topics),
+            join_and(BTreeSet::from_iter(
+                topics.keys().map(|name| dependents(name))
+            ))
         ),
         Risk::OneReplica { topics } => format!(
             "{} {} only one replica. If its broker fails, clients can neither write nor read. If \
@@ -222,9 +226,9 @@ fn problem(risk: &Risk) -> String {
                 escape(&rack.0)
             )
         }
-        Risk::UnevenRacks { rack, topics } => format!(
-            "{} {} writes with acks=all if rack {} fails, because most of their replicas are \
-             there.",
+        Risk::UnevenRacks { rack, topics, .. } => format!(
+            "{} {} writes with acks=all if rack {} fails, because the other racks have fewer \
+             replicas than min.insync.replicas.",
             partitions(topics),
             refuse(topics),
             escape(&rack.0)
@@ -264,6 +268,16 @@ fn problem(risk: &Risk) -> String {
         } => {
             format!("{broker} leads {leaders} partitions, while the average is {average}.")
         }
+    }
+}
+
+/// Names what depends on one of Kafka's own topics.
+fn dependents(topic: &str) -> &'static str {
+    match topic {
+        OFFSETS_TOPIC => "consumer groups",
+        TRANSACTIONS_TOPIC => "transactions",
+        "__share_group_state" => "share groups",
+        _ => "the parts of Kafka that use it",
     }
 }
 
@@ -406,10 +420,16 @@ fn remedy(risk: &Risk) -> Text {
             "Tanist can move one replica of each to another rack: {}",
             actions::advise()
         ),
-        Risk::UnevenRacks { .. } => text!(
-            "Tanist can spread the replicas over three racks: {}",
+        Risk::UnevenRacks {
+            can_be_spread: true,
+            ..
+        } => text!(
+            "Tanist can spread the replicas over more racks: {}",
             actions::advise()
         ),
+        Risk::UnevenRacks { .. } => {
+            text!("Add brokers in another rack, and move replicas there. Or {LOWER_MIN_ISR}.")
+        }
         Risk::StalledReassignment { .. } => {
             text!(
                 "Check that the new brokers run and that the throttle is not too low, or choose \

@@ -324,9 +324,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
 fn nothing_to_do(kind: FindingKind) -> Text {
     match kind {
         FindingKind::BrokerRecovering => "the broker is starting by itself".into(),
-        FindingKind::BrokerShutDown => {
-            "other brokers took over its leadership before it stopped".into()
-        }
+        FindingKind::BrokerShutDown => "Kafka handles a controlled shutdown itself".into(),
         FindingKind::ConflictingViews => {
             "some nodes reach the broker and others do not: check the network between them".into()
         }

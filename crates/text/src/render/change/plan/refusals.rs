@@ -246,7 +246,7 @@ fn reason(refusal: &ChangeRefusal) -> Text {
         }
         ChangeRefusal::InternalTopic { topic, .. } => {
             text!(
-                "{} belongs to Kafka itself. Consumer groups and transactions depend on it.",
+                "{} belongs to Kafka, which keeps its own state in it.",
                 topic.text()
             )
         }

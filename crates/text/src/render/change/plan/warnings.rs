@@ -231,8 +231,7 @@ pub(super) fn warning_text(warning: &ChangeWarning, names: &ClusterMetadata) -> 
             )
         }
         ChangeWarning::InternalTopic => {
-            "This topic belongs to Kafka itself. Consumer groups and transactions depend on it."
-                .into()
+            "This topic belongs to Kafka, which keeps its own state in it.".into()
         }
     }
 }
