@@ -172,7 +172,7 @@ def check_watch(root: Path, image: dict, broker: str) -> None:
                 assert fetch(visited, path)[0] == refused, f"{visited}{path} responds without the token"
             assert fetch(server, path, Authorization="Bearer tanist_x")[0] == refused, f"{path} takes a wrong token"
             wait_for(f"a response at {path}", lambda: fetch(server, path, Authorization=f"Bearer {token}")[0] == 200)
-        cookie = re.search(r"tanist-session=[^;]+", fetch(server, f"/sign-in?token={token}")[1])[0]
+        cookie = re.search(r"tanist-session[^=]*=[^;]+", fetch(server, f"/sign-in?token={token}")[1])[0]
         shown = ("| shop</title>", 'href="/brokers/b1"')
         wait_for("a page with the broker", lambda: all(part in fetch(server, "/", Cookie=cookie)[1] for part in shown))
     assert watch.returncode == 0 and not list((root / "tmp").iterdir()), "`tanist watch` has not tidied up"

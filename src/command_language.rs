@@ -5,7 +5,7 @@
 pub mod address;
 pub mod arguments;
 pub mod assistant;
-mod change;
+pub(crate) mod change;
 pub mod conversation;
 pub(crate) mod demotion;
 pub mod dry_run;

@@ -121,6 +121,9 @@ def pause_with_the_keyboard(browser: Browser) -> None:
     page.keyboard.press("Enter")
     resume = page.locator("#answers").get_by_role("button", name="Resume Tanist")
     expect(page.locator(".trio")).to_contain_text("paused")
+    settings = open_page(browser, f"{NODE}/settings")
+    expect(settings.locator("h1")).to_have_text("Tanist is paused.")
+    settings.close()
     resume.focus()
     page.keyboard.press("Enter")
     expect(page.locator(".trio")).to_contain_text("auto")
@@ -200,6 +203,121 @@ def ask_in_the_chat(browser: Browser) -> None:
     page.keyboard.press("Enter")
     expect(page.locator("#talk .answer")).to_have_count(2)
     page.close()
+
+
+def example_only_fills_the_input(browser: Browser) -> None:
+    page = open_page(browser, f"{NODE}/chat")
+    page.get_by_role("link", name="keep orders for 30 days").click()
+    expect(page.get_by_label("Question or request")).to_have_value("keep orders for 30 days")
+    page.goto(f"{NODE}/changes")
+    expect(page.locator("main")).not_to_contain_text("retention.ms")
+    page.close()
+
+
+def send_forms_twice(browser: Browser) -> None:
+    """Without the script, both halves of a double click reach the node. The long name must fit on a phone."""
+    topic = "shipments_of_the_northern_warehouses_with_all_their_returns_v2"
+    page = open_page(browser, f"{NODE}/chat", java_script_enabled=False)
+    page.get_by_label("Question or request").fill(f"create a topic named {topic} with 3 partitions")
+    page.keyboard.press("Enter")
+    expect(page.locator("#talk")).to_contain_text("chg-")
+    change = page.locator("#talk a", has_text="chg-").first.inner_text()
+    page.reload()
+    expect(page.locator("#talk a", has_text="chg-").first).to_have_text(change)
+
+    changes = open_page(browser, f"{NODE}/changes", 320)
+    waiting = changes.locator(f"#waiting #{change}")
+    ended = changes.locator(f"#ended #{change}")
+    expect(waiting.or_(ended)).to_be_visible()
+    if waiting.count():
+        waiting.get_by_role("button", name="Approve").click()
+    expect(ended).to_contain_text("is done")
+
+    phone = open_page(browser, f"{NODE}/topics/{topic}", 320)
+    expect(phone.locator("h1")).to_contain_text(f"{topic} accepts writes")
+    expect(phone.locator(".trio").get_by_text("nodes")).to_be_visible()
+    check_and_save(phone, "long-topic", 320, "light")
+    phone.close()
+
+    page.goto(f"{NODE}/topics/{topic}")
+    page.get_by_label("Replicas", exact=True).fill("2")
+    page.keyboard.press("Enter")
+    with page.expect_request(lambda request: "propose" in (request.post_data or "")) as sent:
+        page.get_by_role("button", name="Approve and start").click()
+    page.wait_for_url(re.compile("/changes#chg-"))
+    again = page.request.fetch(sent.value, headers={**sent.value.headers, "origin": NODE}, max_redirects=0)
+    if not page.url.endswith(again.headers.get("location", "no redirect")):
+        problems.append(f"the second click does not lead to the change: {again.status} {again.headers}")
+    lowered = changes.locator("#ended tr", has_text=f"Set the replicas of topic {topic} to 2")
+    expect(lowered).to_contain_text("is done")
+    expect(changes.locator("main").get_by_text(f"Set the replicas of topic {topic} to 2")).to_have_count(1)
+    check_and_save(changes, "long-change", 320, "light")
+
+    lowered.get_by_role("button", name="Undo").click()
+    changes.get_by_role("button", name=re.compile("[Ss]tart")).click()
+    expect(changes.locator("#ended tr", has_text="Undo chg-")).to_contain_text("is done")
+    expect(lowered.get_by_role("button", name="Undo")).to_have_count(0)
+    changes.close()
+    page.close()
+
+
+def lose_the_session(browser: Browser) -> None:
+    admin = open_page(browser, f"{NODE}/settings")
+    admin.get_by_label("Name", exact=True).fill("olga")
+    admin.locator("#people > form").get_by_label("Role").select_option("operator")
+    admin.get_by_role("button", name="Add").click()
+    admin.get_by_role("button", name="Create for olga").dblclick()
+    token = admin.locator("#token code").first.inner_text()
+    admin.reload()
+    expect(admin.locator("h1")).to_have_text("The new token of olga was created.")
+
+    # Behind a proxy, nobody may read without signing in. This page gets HTTP errors, so it does not report them.
+    page = browser.new_page(extra_http_headers={"X-Forwarded-For": "192.0.2.1"})
+    page.goto(f"{NODE}/alerts")
+    page.get_by_label("Token").fill(token)
+    page.keyboard.press("Enter")
+    expect(page).to_have_url(f"{NODE}/alerts")
+
+    admin.goto(f"{NODE}/settings")
+    admin.get_by_role("button", name="Revoke for olga").click()
+    expect(page.locator("#notice").get_by_text("Your session has ended.")).to_be_visible()
+    page.get_by_role("button", name="Pause", exact=True).click()
+    page.get_by_label("Reason, for the audit log").first.fill("too late")
+    page.keyboard.press("Enter")
+    expect(page.locator("h1")).to_have_text("Tanist did nothing.")
+    expect(page.get_by_role("link", name="Sign in again")).to_have_attribute("href", "/sign-in?next=%2Falerts")
+    page.close()
+    admin.close()
+
+
+def decide_about_one_plan(browser: Browser) -> None:
+    """b1 and b4 share a rack, so one plan replaces both."""
+    page = open_page(browser, f"{NODE}/settings")
+    page.get_by_role("radio", name="Approve").check()
+    page.locator("#mode").get_by_label("Reason, for the audit log").fill("a test of the page")
+    page.get_by_role("button", name="Change the mode").click()
+    expect(page.locator(".trio")).to_contain_text("mode approve")
+    page.goto(f"{NODE}/")
+
+    demo = open_page(browser, DEMO)
+    demo.locator("#faults").get_by_role("button", name="Client cut b1").click()
+    form = page.locator("form", has_text="Approve the failover of b1")
+    form.get_by_role("textbox").fill("only b1")
+    demo.locator("#faults").get_by_role("button", name="Client cut b4").click()
+    expect(page.locator("#unsent")).to_contain_text(re.compile("“Approve the failover of b1” is gone.*only b1"))
+    expect(page.get_by_role("button", name="Approve")).to_have_text(["Approve the failover of b1 and b4"])
+    expect(form.get_by_role("textbox")).to_have_value("")
+    check_and_save(page, "joint-plan", 1440, "light")
+
+    incident = open_page(browser, f"{NODE}/brokers/b4", 390)
+    incident.locator("#answers").get_by_role("link", name="Open inc-").click()
+    expect(incident.locator("h1")).to_contain_text("b4, and Tanist's plan needs approval")
+    check_and_save(incident, "joint-incident", 390, "light")
+    page.locator("form", has_text="Reject the failover of b1 and b4").get_by_role("textbox").fill("not now")
+    page.keyboard.press("Enter")
+    expect(incident.locator("h1")).to_contain_text("rejected Tanist's plan")
+    for opened in (incident, demo, page):
+        opened.close()
 
 
 def lose_the_majority(browser: Browser) -> None:
@@ -287,9 +405,15 @@ def main() -> None:
         follow_advice_and_numbers(browser)
         search_the_audit_log(browser)
         ask_in_the_chat(browser)
+        example_only_fills_the_input(browser)
+        send_forms_twice(browser)
+        lose_the_session(browser)
         lose_the_majority(browser)
+        # Both leave failed brokers behind.
         if "--soak" in sys.argv:
             recover_partitions(browser)
+        else:
+            decide_about_one_plan(browser)
         browser.close()
     if problems:
         sys.exit("\n".join(dict.fromkeys(problems)))

@@ -283,10 +283,12 @@ fn setting(text: &str) -> Result<(String, Option<String>), String> {
     let (name, value) = text
         .split_once('=')
         .ok_or("write NAME=VALUE, for example retention.ms=7d")?;
-    Ok((
-        name.trim().to_owned(),
-        Some(value.trim().to_owned()).filter(|value| !matches!(value.as_str(), "" | "default")),
-    ))
+    Ok((name.trim().to_owned(), setting_value(value)))
+}
+
+/// Returns the value of a setting as somebody has typed it. `None` stands for the default.
+pub(crate) fn setting_value(text: &str) -> Option<String> {
+    Some(text.trim().to_owned()).filter(|value| !matches!(value.as_str(), "" | "default"))
 }
 
 /// Enough for the largest change, in a file with indentation and log directories.

@@ -3,6 +3,8 @@
 
 use std::io::Write;
 
+use sha2::{Digest, Sha256};
+
 use super::address::AskError;
 use super::exit::ExitStatus;
 use super::output::OutputStyle;
@@ -11,10 +13,22 @@ use tanist_model::basics::ids::RequestId;
 use tanist_model::operator::request::RequestBody;
 use tanist_text::actions::{for_cluster, lacks_cluster};
 
+/// Returns a new ID for a request.
 pub(crate) fn request_id() -> RequestId {
-    let (id, _) = uuid::Uuid::new_v4().as_u64_pair();
+    repeatable_request_id(&[uuid::Uuid::new_v4().as_bytes()])
+}
+
+/// Derives a request's ID from an idempotency key and its content. A repeated request gets the same
+/// ID, and so is carried out only once.
+pub(crate) fn repeatable_request_id(parts: &[&[u8]]) -> RequestId {
+    let mut digest = Sha256::new();
+    for part in parts {
+        digest.update(Sha256::digest(part));
+    }
+    let digest = digest.finalize();
+    let first = digest.first_chunk::<8>().copied().unwrap_or_default();
     // JSON readers that use floating-point numbers keep only 53 bits.
-    RequestId(id >> 11)
+    RequestId(u64::from_be_bytes(first) >> 11)
 }
 
 /// Answers the requests of a conversation.
@@ -58,4 +72,25 @@ pub(crate) async fn print(
     let text = render(node, answer, style).await?;
     out.write_all(text.as_bytes())?;
     Ok(ExitStatus::of_answer(answer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn same_key_gives_the_same_id() {
+        assert_eq!(
+            repeatable_request_id(&[b"key", b"pause"]),
+            repeatable_request_id(&[b"key", b"pause"])
+        );
+        assert_ne!(
+            repeatable_request_id(&[b"key", b"pause"]),
+            repeatable_request_id(&[b"key", b"resume"])
+        );
+        assert_ne!(
+            repeatable_request_id(&[b"key", b"pause"]),
+            repeatable_request_id(&[b"keyp", b"ause"])
+        );
+    }
 }

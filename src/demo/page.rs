@@ -148,6 +148,7 @@ impl DemoPage {
                 b { "This page was last updated " span id="age" { "0\u{a0}s" } " ago." }
                 " The demo has ended. Start it again with " code { "tanist demo --browser" } "."
             } }
+            (frame::unsent())
             (self.header(&view))
             main.page id="main" data-live="/" { @for part in self.parts(&view) { (part) } }
             footer.foot {

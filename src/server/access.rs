@@ -397,7 +397,17 @@ pub(super) fn session_cookie(headers: &HeaderMap) -> Option<String> {
     cookie(headers, SESSION_COOKIE)
 }
 
+/// Returns the name of a cookie for the node at `host`. Browsers send cookies to all ports of a
+/// host, so nodes that share one need different names.
+pub(super) fn cookie_name(name: &str, host: &str) -> String {
+    match host.rsplit_once(':') {
+        Some((_, port)) if port.parse::<u16>().is_ok() => format!("{name}-{port}"),
+        _ => name.to_owned(),
+    }
+}
+
 pub(super) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
+    let name = cookie_name(name, host(headers));
     let cookies = headers.get(COOKIE)?.to_str().ok()?.split(';');
     let mut pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
     pairs

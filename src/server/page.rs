@@ -13,10 +13,12 @@ mod chart;
 mod chat;
 mod cluster;
 mod controls;
+mod decisions;
 pub(crate) mod forms;
 pub(crate) mod frame;
 mod groups;
 pub(crate) mod incident;
+mod page_load;
 mod partitions;
 pub(crate) mod parts;
 mod people;
@@ -50,10 +52,11 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::access::Access;
 use super::routes::Sender;
+use page_load::PageLoad;
 use site::{PageError, Screen, Site};
 
 pub(super) use frame::problem;
-pub(super) use sign_in::address as sign_in_address;
+pub(super) use sign_in::ask_to_sign_in;
 
 /// An open page receives at most one update in this time. The page shows itself as out of date
 /// after 5 s without an update.
@@ -151,18 +154,21 @@ async fn show(
     };
 
     if wants_updates(&headers) {
+        let load = PageLoad::at(&uri);
         return updates(free, REFRESH_INTERVAL, move || {
             let site = site.clone();
             let screen = screen.clone();
-            async move { site.show(&screen).await.ok().map(|page| page.fragments()) }
+            async move { Some(site.show(&screen).await.ok()?.fragments(load)) }
         });
     }
 
+    // A what-if page gets no live updates. Its forecast is for one moment, and an update would reset
+    // the choices in its form.
+    let address = uri.path_and_query().map(|path| path.as_str());
+    let address = address.filter(|_| !matches!(screen, Screen::WhatIf(_)));
     match site.show(&screen).await {
-        // A what-if page gets no live updates. Its forecast is for one moment, and an update would
-        // reset the choices in its form.
-        Ok(page) if matches!(screen, Screen::WhatIf(_)) => Html(page.html(None)).into_response(),
-        Ok(page) => Html(page.html(uri.path_and_query().map(|path| path.as_str()))).into_response(),
+        // A page from the browser's cache would have forms that were sent already.
+        Ok(page) => ([(CACHE_CONTROL, "no-store")], Html(page.html(address))).into_response(),
         Err(problem) => problem.into_response(),
     }
 }
@@ -180,8 +186,12 @@ async fn report(
     State(server): State<Server>,
     Extension(visitor): Sender,
     Path(id): Path<String>,
+    uri: Uri,
 ) -> Response {
-    match incident::markdown(&server.site.seen_by(visitor), &id).await {
+    let Some(failure) = incident::Failure::at(&id, &uri) else {
+        return PageError::NotFound.into_response();
+    };
+    match incident::markdown(&server.site.seen_by(visitor), failure).await {
         Ok(text) => ([(CONTENT_TYPE, "text/markdown; charset=utf-8")], text).into_response(),
         Err(problem) => problem.into_response(),
     }

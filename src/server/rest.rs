@@ -22,15 +22,15 @@ use futures::stream::{StreamExt as _, iter, once, unfold};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
-use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::page::site::Site;
 use super::routes::Sender;
+use crate::command_language::respondent::repeatable_request_id;
 use crate::strict_json;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::answer::verification::MissingAuditRecords;
-use tanist_model::basics::ids::{RecordIndex, RequestId};
+use tanist_model::basics::ids::RecordIndex;
 use tanist_model::operator::action::Action;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::{OPERATOR_VERSION, RequestBody};
@@ -152,7 +152,7 @@ async fn send(
 
     let key = headers
         .get(IDEMPOTENCY_KEY)
-        .map(|key| request_id(&[key.as_bytes(), name.as_bytes(), &body]));
+        .map(|key| repeatable_request_id(&[key.as_bytes(), name.as_bytes(), &body]));
     respond(&server.site.seen_by(visitor).ask_once(request, key).await)
 }
 
@@ -170,23 +170,6 @@ pub(super) fn refuse_unless_json(headers: &HeaderMap) -> Option<Response> {
             None,
         )
     })
-}
-
-/// Derives a request's ID from its idempotency key and its content. A repeated request gets the
-/// same ID, and so is carried out only once.
-fn request_id(parts: &[&[u8]]) -> RequestId {
-    let mut digest = Sha256::new();
-    parts
-        .iter()
-        .for_each(|part| digest.update(Sha256::digest(part)));
-    let digest = digest.finalize();
-    let number = digest
-        .first_chunk::<8>()
-        .copied()
-        .map(u64::from_be_bytes)
-        .unwrap_or_default();
-    // JSON readers that use floating-point numbers keep only 53 bits.
-    RequestId(number >> 11)
 }
 
 async fn wrong_method() -> Response {
@@ -531,22 +514,6 @@ mod tests {
 
         let schemas = DESCRIPTION.pointer("/components/schemas").unwrap();
         assert!(schemas.get("StatusView").is_some(), "{schemas}");
-    }
-
-    #[test]
-    fn same_key_gives_the_same_id() {
-        assert_eq!(
-            request_id(&[b"key", b"pause"]),
-            request_id(&[b"key", b"pause"])
-        );
-        assert_ne!(
-            request_id(&[b"key", b"pause"]),
-            request_id(&[b"key", b"resume"])
-        );
-        assert_ne!(
-            request_id(&[b"key", b"pause"]),
-            request_id(&[b"keyp", b"ause"])
-        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::Response;
 use axum::{Extension, Router};
 use futures::StreamExt as _;
 
@@ -117,11 +117,7 @@ async fn identify(
             page::problem(StatusCode::FORBIDDEN, Denied::PlainText.text())
         }
         Err(Denied::Anonymous | Denied::WrongToken) if !is_program => {
-            let next = request
-                .uri()
-                .path_and_query()
-                .map_or("/", |path| path.as_str());
-            Redirect::to(&page::sign_in_address(next)).into_response()
+            page::ask_to_sign_in(&request)
         }
         Err(denied) => {
             let status = if denied == Denied::PlainText {

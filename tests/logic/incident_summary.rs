@@ -206,7 +206,7 @@ fn page(id: IncidentId, all: &[(RecordIndex, AuditRecord)]) -> String {
         entries.partition(|entry| entry.record.incident == Some(id));
 
     let present = PresentLeaders::Unknown;
-    let story = render::incident_story(&own, &others, present, 0, DEFAULT_SESSION_TIMEOUT);
+    let story = render::incident_story(&own, &others, None, present, 0, DEFAULT_SESSION_TIMEOUT);
     let text = render::incident_markdown(&story.unwrap());
     text.split("\n## ").next().unwrap().to_owned()
 }

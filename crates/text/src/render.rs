@@ -14,6 +14,7 @@ mod kafka;
 pub mod sentences;
 
 pub use alerts::open_alerts;
+pub use answer::broker::{BrokerOverview, broker_overview};
 pub use answer::capacity::{capacity_headline, full_in, kept_for};
 pub use answer::doctor::{checkup, checkup_verdict};
 pub use answer::events::{event_rows, past_partition};
@@ -40,7 +41,7 @@ pub use change::requests::request_effect;
 pub use change::requests::request_text;
 pub use change::restart::{restart_lines, restart_next, restart_phase, restart_record};
 pub use change::status::{change_line, change_record, change_status, requester};
-pub use failover::plans::{plan_without_actions, step_text};
+pub use failover::plans::{plan_subject, plan_without_actions, step_text};
 pub use failover::review::{exam_text, failure_text, no_review, review_lines};
 pub use formatting::{
     bytes_text as bytes, count_text, duration_text as duration, escape, time_text,
@@ -48,7 +49,7 @@ pub use formatting::{
 pub use kafka::acls::{acls, recovery_permission_hint};
 pub use kafka::probe_errors::{hidden_by_kafka, probe_error_line};
 
-pub use answer::status::{node_list, node_role};
+pub use answer::status::{hindrances, node_list, node_role};
 pub use audit::why::{MINUTE_MS, ReadFrom, add_missing_leader, moment_ms, why, why_unknown};
 pub use kafka::timeouts::timeout_advice;
 

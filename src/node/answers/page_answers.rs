@@ -1,16 +1,18 @@
 //! Answers the requests of open web pages. Each page asks again every second, so equal questions
-//! share one answer.
+//! share one answer. So do the requests of a form that is sent twice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared};
 use tokio::sync::Mutex;
 
 use super::request_handler::RequestHandler;
 use crate::node::recent::Recent;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::basics::ids::{BrokerId, IncidentId, Person, RequestId};
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody, RequestRule};
 use tanist_model::settings::people::UserRole;
@@ -32,7 +34,11 @@ const KEPT_MAX: usize = 16;
 pub(super) struct PageAnswers {
     handler: Arc<RequestHandler>,
     kept: Mutex<Kept>,
+    /// See [`Self::carry_out`]. The newest comes last.
+    carried_out: Mutex<VecDeque<((Person, RequestId), SharedAnswer)>>,
 }
+
+type SharedAnswer = Shared<BoxFuture<'static, OperatorResponse>>;
 
 type Situation = (BTreeSet<BrokerId>, BTreeSet<(IncidentId, bool)>);
 
@@ -50,6 +56,7 @@ impl PageAnswers {
         Self {
             handler,
             kept: Mutex::default(),
+            carried_out: Mutex::default(),
         }
     }
 
@@ -57,7 +64,7 @@ impl PageAnswers {
         let question = reuse_for(&request.body).zip(serde_json::to_string(&request.body).ok());
         let Some((reuse_for, question)) = question else {
             let changes_something = !request.body.only_reads();
-            let answer = self.handler.handle(request).await;
+            let answer = self.carry_out(request).await;
             if changes_something {
                 // Clear the cache, so that the next page shows the effect of the request.
                 self.kept.lock().await.answers.clear();
@@ -98,6 +105,47 @@ impl PageAnswers {
 
         answer
     }
+
+    /// Carries out a request once, even if its sender goes away and repeats it. The trio recognises
+    /// a repeated request only if an audit record has its ID, so this remembers the others.
+    async fn carry_out(&self, request: OperatorRequest) -> OperatorResponse {
+        let has_no_record_with_id = matches!(
+            request.body,
+            RequestBody::Undo { .. } | RequestBody::Isolate { .. } | RequestBody::TestAlerts { .. }
+        );
+        if !has_no_record_with_id {
+            return self.handler.handle(request).await;
+        }
+
+        let key = (request.by.clone(), request.id);
+        let mut known = self.carried_out.lock().await;
+        known.retain(|(_, answer)| !answer.peek().is_some_and(may_be_tried_again));
+        let answer = if let Some((_, answer)) = known.iter().find(|(own, _)| *own == key) {
+            answer.clone()
+        } else {
+            let handler = Arc::clone(&self.handler);
+            let task = tokio::spawn(async move { handler.handle(request).await });
+            let answer = task.map(|ended| ended.unwrap_or(OperatorResponse::OutcomeUnknown));
+            let answer = answer.boxed().shared();
+            if known.len() >= KEPT_MAX {
+                known.pop_front();
+            }
+            known.push_back((key, answer.clone()));
+            answer
+        };
+        drop(known);
+        answer.await
+    }
+}
+
+fn may_be_tried_again(answer: &OperatorResponse) -> bool {
+    matches!(
+        answer,
+        OperatorResponse::Refused(_)
+            | OperatorResponse::NotTrioLeader { .. }
+            | OperatorResponse::NoQuorum { .. }
+            | OperatorResponse::OutcomeUnknown
+    )
 }
 
 /// Returns how long the answer to this request may be reused for other pages. `None` means that it

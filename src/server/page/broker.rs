@@ -27,9 +27,8 @@ use tanist_model::operator::query::{
     EventFilter, FailureTarget, PartitionQuery, RestartCheck, Traffic, TrendQuery,
 };
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render;
-use tanist_text::render::formatting::full_sentence;
-use tanist_text::render::sentences::problem;
+use tanist_text::Text;
+use tanist_text::render::{self, BrokerOverview};
 
 /// How far back the history goes.
 pub(super) const HISTORY: Duration = Duration::from_secs(7 * 86_400);
@@ -66,7 +65,7 @@ pub(super) async fn page(
         site.ask(RequestBody::Events(filter)),
         chart::last_hour(site, TrendQuery::Broker(id)),
     );
-    let (sign, headline) = verdict(broker, status);
+    let overview = render::broker_overview(broker, status);
     let rack = broker
         .rack
         .as_ref()
@@ -87,16 +86,15 @@ pub(super) async fn page(
         .any(|impact| impact.effect == Availability::NoLeader && impact.down.contains(&id));
     let parts = vec![
         parts::verdict(
-            sign,
-            &headline,
+            overview.urgency.map_or(Sign::Waiting, Sign::from),
+            &overview.headline,
             &html! {
                 (more) " " (what_if::link(&[FailureTarget::Broker(id)].into(), "What if it fails?"))
                 @if is_awaited { " " (offer_recovery(RecoveryScope::Broker(id), &site.visitor)) }
             },
         ),
         answers(
-            broker,
-            status,
+            &overview,
             if let OperatorResponse::RestartCheck(view) = &check {
                 Some(view)
             } else {
@@ -118,61 +116,23 @@ pub(super) async fn page(
     ];
 
     Ok(Page {
-        title: headline.trim_end_matches('.').to_owned(),
+        title: overview.headline.trim_end_matches('.').to_owned(),
         tab: Tab::Cluster,
         parts,
     })
 }
 
-fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
-    let id = broker.id;
-    if status.maintenance.contains_key(&id) {
-        return (Sign::Waiting, format!("{id} is in maintenance."));
-    }
-    if broker.is_unreachable() {
-        return (Sign::Bad, format!("{id} does not respond."));
-    }
-    if let Some(kind) = broker.finding {
-        let sign = if kind.needs_failover() {
-            Sign::Bad
-        } else {
-            Sign::Warning
-        };
-        return (sign, full_sentence(&problem(kind, id)));
-    }
-
-    let incident = status
-        .incidents
-        .iter()
-        .find(|incident| incident.broker == id);
-    if incident.is_some_and(|incident| incident.failback.is_some()) {
-        return (
-            Sign::Waiting,
-            format!("{id} is back, and will lead its partitions again."),
-        );
-    }
-
-    if incident.is_some() {
-        return (Sign::Waiting, format!("{id} has an open incident."));
-    }
-
-    (
-        Sign::Good,
-        format!(
-            "{id} works, and leads {}.",
-            render::count_text(broker.partitions_led, "partition")
-        ),
-    )
-}
-
 fn answers(
-    broker: &BrokerView,
-    status: &StatusView,
+    overview: &BrokerOverview,
     check: Option<&RestartCheckView>,
     visitor: &Visitor,
 ) -> Markup {
-    let incidents = render::overview(status, None, &[]).incidents;
-    let incident = incidents.iter().find(|open| open.broker == broker.id);
+    let lines = |lines: &[Text], otherwise: &str| {
+        html! {
+            @for line in lines { dd { (with_controls(line, visitor)) } }
+            @if lines.is_empty() { dd { (otherwise) } }
+        }
+    };
     html! {
         dl.answers id="answers" {
             div { dt { "May it be restarted now?" } " " dd { @match check {
@@ -183,19 +143,14 @@ fn answers(
                 },
                 None => "Unknown, because Tanist has no trio leader or no current metadata.",
             } } }
-            div { dt { "What happened" } " " dd { @match incident {
-                Some(open) => {
-                    (open.happened) " " a href={ "/incidents/" (open.id) } { "Open " (open.id) }
-                },
-                None => "Nothing. No incident of this broker is open.",
-            } } }
             div {
-                dt { "What you need to do" } " "
-                dd {
-                    @let to_do = incident.and_then(|open| open.to_do.as_deref());
-                    (super::controls::with_code(to_do.unwrap_or("Nothing.")))
+                dt { "What happened" } " "
+                (lines(&overview.happened, "Nothing. No incident of this broker is open."))
+                @if let Some(id) = overview.incident {
+                    dd { a href={ "/incidents/" (id) } { "Open " (id) } }
                 }
             }
+            div { dt { "What you need to do" } " " (lines(&overview.to_do, "Nothing.")) }
         }
     }
 }
@@ -408,7 +363,7 @@ pub(super) fn history(note: &str, events: &OperatorResponse) -> Markup {
                         tr { th scope="col" { "Time (UTC)" } th scope="col" { "What changed" } }
                     }
                     tbody { @for (time, what) in rows.iter().rev().take(HISTORY_ROWS_MAX) {
-                        tr { td.nowrap { (time) } td { (what) } }
+                        tr { td.nowrap { (time) } td.name { (what) } }
                     } }
                 }
             }

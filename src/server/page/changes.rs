@@ -1,16 +1,17 @@
 //! The page `Changes`: what waits for approval, what is under way, and what has ended.
 
+use axum::http::Uri;
 use maud::{Markup, html};
 
 use super::controls::with_controls;
 use super::frame::Tab;
-use super::partitions;
 use super::parts::{self, Sign, with_reason};
-use super::site::{Page, PageError, Site};
+use super::site::{Page, PageError, Site, parameter};
+use super::{decisions, partitions};
 use crate::server::access::Visitor;
 use tanist_model::answer::change::{ChangeSummary, ChangeView};
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::answer::status::{PlanState, PlanView, StatusView};
+use tanist_model::answer::status::{PlanView, StatusView};
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::basics::input::Reason;
@@ -20,32 +21,35 @@ use tanist_model::settings::people::UserRole;
 use tanist_text::render::{self, Style};
 use tanist_text::text;
 
-/// The list of ended changes has at most this many rows.
+/// The list of ended changes has this many rows, unless the reader asks for all.
 const ENDED_MAX: usize = 20;
 
 /// The width of a plan's text.
 const PLAN_COLUMNS: u16 = 90;
 
-pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
-    let (changes, plans) = tokio::join!(
-        site.ask(RequestBody::Change(ChangeCommand::List)),
-        site.ask(RequestBody::PlanList)
-    );
-    let changes = if let OperatorResponse::Changes(changes) = changes {
-        changes
-    } else {
-        Vec::new()
-    };
+/// Which of the ended changes the page lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ended {
+    Newest,
+    All,
+}
 
-    let plans = if let OperatorResponse::Plans(plans) = plans {
-        plans
-    } else {
-        Vec::new()
-    };
-    let plans: Vec<&PlanView> = plans
-        .iter()
-        .filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }))
-        .collect();
+impl Ended {
+    pub(super) fn at(uri: &Uri) -> Self {
+        parameter(uri, "all").map_or(Self::Newest, |_| Self::All)
+    }
+}
+
+/// Returns the changes that the trio still keeps, the newest first.
+pub(super) async fn list(site: &Site) -> Vec<ChangeSummary> {
+    match site.ask(RequestBody::Change(ChangeCommand::List)).await {
+        OperatorResponse::Changes(changes) => changes,
+        _ => Vec::new(),
+    }
+}
+
+pub(super) async fn page(site: &Site, status: &StatusView, listed: Ended) -> Page {
+    let (changes, plans) = tokio::join!(list(site), decisions::waiting_plans(site, status));
 
     let is_waiting =
         |change: &&ChangeSummary| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
@@ -92,14 +96,14 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let parts = vec![
         parts::verdict(sign, &headline, more),
         html! { div id="waiting" {
-            @for plan in plans { (self::plan(plan, visitor)) }
+            @for plan in &plans { (self::plan(plan, visitor)) }
             @for view in &waiting { (change(view, site)) }
         } },
         html! { section.part id="active" { @if !active.is_empty() {
             h2 { "Under way" }
             @for one in active { (running(one, site)) }
         } } },
-        html! { section.part id="ended" { (self::ended(&ended, status.now_wall_ms, site)) } },
+        html! { section.part id="ended" { (self::ended(&ended, listed, &changes, status, site)) } },
     ];
 
     Page {
@@ -110,7 +114,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 }
 
 /// The page of one change: its plan, and what it has done beside the forecast.
-pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<Page, PageError> {
+pub(super) async fn one(site: &Site, status: &StatusView, id: ChangeId) -> Result<Page, PageError> {
     let view = match site
         .ask(RequestBody::Change(ChangeCommand::Show { change: id }))
         .await
@@ -118,7 +122,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         OperatorResponse::Change(view) => view,
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
-    let requested = render::time_text(view.summary.requested_wall_ms, now_wall_ms);
+    let requested = render::time_text(view.summary.requested_wall_ms, status.now_wall_ms);
     let more = text!(
         "{id}, from {} at {requested}. Now: {}.",
         render::requester(&view.summary),
@@ -133,8 +137,9 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         ChangeStatus::Done => Sign::Good,
         _ => Sign::Warning,
     };
+    let undo = undo(&view.summary, &list(site).await, status, &site.visitor);
     let actions = html! {
-        (buttons(&view.summary, site)) " " a.button href={ "/audit?about=" (id) } { "Audit records" }
+        (buttons(&view.summary, site)) (undo) " " a.button href={ "/audit?about=" (id) } { "Audit records" }
     };
 
     let plan = html! {
@@ -175,13 +180,13 @@ fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
             div.part {
                 header {
                     div {
-                        h2 { "Plan for " (view.incident) } " "
-                        p { "Plan " (view.digest.short()) }
+                        h2 { "Plan for " (render::plan_subject(&view.plan)) } " "
+                        p { "Plan " (view.digest.short()) ", " (parts::linked(&view.incident.to_string())) }
                     }
                 }
                 (parts::text(&text))
             }
-            aside.part { (parts::decide(visitor, &view.digest)) }
+            aside.part { (decisions::forms(visitor, view)) }
         }
     }
 }
@@ -288,7 +293,7 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     match &summary.status {
         ChangeStatus::AwaitingApproval { .. } => html! {
             @if !is_own && !summary.approvals.contains(&visitor.person) {
-                (parts::approve(visitor, &approve, Some(&summary.request)))
+                (parts::approve(visitor, &approve, &summary.request))
             }
             (reject(visitor, change, "Reject"))
             @if visitor.role < UserRole::Approver {
@@ -334,9 +339,6 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
                 @if has_stopped && !status.is_fulfilled() && summary.replaced_by.is_none() {
                     (button(ChangeCommand::preview(summary.request.clone()), "Try again", false))
                 }
-                @if summary.has_had_effect() && can_be_undone(&summary.request) {
-                    (button(ChangeCommand::preview(ChangeRequest::Undo { change }), "Undo", false))
-                }
             }
         }
     }
@@ -350,20 +352,62 @@ fn reject(visitor: &Visitor, change: ChangeId, label: &str) -> Markup {
     with_reason(visitor, &request, "/change/reject/reason", label)
 }
 
-/// Returns whether the page offers to undo a change. Kafka cannot remove added partitions, and
-/// deleting a created topic would lose records. Tanist's own settings are reset on their own page,
-/// and a recovery is final.
-fn can_be_undone(request: &ChangeRequest) -> bool {
-    !matches!(
-        request,
+/// The button that undoes a change, if that has ended and its effect still holds.
+fn undo(
+    summary: &ChangeSummary,
+    all: &[ChangeSummary],
+    status: &StatusView,
+    visitor: &Visitor,
+) -> Markup {
+    let Some(change) = summary.id else {
+        return html! {};
+    };
+    let request = ChangeRequest::Undo { change };
+    let is_followed_by = |opposite: &ChangeRequest| {
+        let mut later = all.iter().take_while(|other| other.id != summary.id);
+        later.any(|other| {
+            let is_carried_out = matches!(other.status, ChangeStatus::Running | ChangeStatus::Done);
+            is_carried_out && other.request == *opposite
+        })
+    };
+    let is_demoted = |broker| status.demotions.contains_key(broker);
+
+    let still_holds = match &summary.request {
+        // Kafka cannot remove added partitions, and deleting a created topic would lose records.
+        // Tanist's own settings are reset on their own page, and a recovery is final.
         ChangeRequest::Partitions { .. }
-            | ChangeRequest::Create { .. }
-            | ChangeRequest::Recover { .. }
-            | ChangeRequest::TanistSetting { .. }
-    )
+        | ChangeRequest::Create { .. }
+        | ChangeRequest::Recover { .. }
+        | ChangeRequest::TanistSetting { .. } => false,
+        ChangeRequest::Demote { brokers, .. } => brokers.iter().any(is_demoted),
+        ChangeRequest::Promote { brokers } => !brokers.iter().all(is_demoted),
+        ChangeRequest::Drain { broker } => {
+            !is_followed_by(&ChangeRequest::Return { broker: *broker })
+        }
+        _ => true,
+    };
+    html! {
+        @if summary.status.is_final() && summary.has_had_effect() && still_holds
+            && !is_followed_by(&request)
+        {
+            @let preview = RequestBody::Change(ChangeCommand::preview(request.clone()));
+            (parts::button(visitor, &preview, "Undo", false))
+        }
+    }
 }
 
-fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, site: &Site) -> Markup {
+fn ended(
+    changes: &[&ChangeSummary],
+    listed: Ended,
+    all: &[ChangeSummary],
+    status: &StatusView,
+    site: &Site,
+) -> Markup {
+    let rows_max = match listed {
+        Ended::Newest => ENDED_MAX,
+        Ended::All => usize::MAX,
+    };
+    let time = |wall_ms| render::time_text(wall_ms, status.now_wall_ms);
     html! {
         h2 { "Ended" }
         @if changes.is_empty() { p.soft { "No change has ended yet." } } @else {
@@ -377,19 +421,24 @@ fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, site: &Site) -> Markup {
                     th.num scope="col" { span.visually-hidden { "Actions" } }
                 } }
                 tbody {
-                    @for one in changes.iter().take(ENDED_MAX) {
+                    @for one in changes.iter().take(rows_max) {
                         @if let Some(id) = one.id {
                             tr id=(id) {
                                 th scope="row" { a href={ "/changes/" (id) } { (id) } }
-                                td { (render::request_text(&one.request)) }
+                                td.name { (render::request_text(&one.request)) }
                                 td.wide { (render::requester(one)) }
-                                td.wider { (render::time_text(one.requested_wall_ms, now_wall_ms)) }
+                                td.wider { (time(one.requested_wall_ms)) }
                                 td { (with_controls(&render::change_status(one), &site.visitor)) }
-                                td.num { (buttons(one, site)) }
+                                td.num { (buttons(one, site)) (undo(one, all, status, &site.visitor)) }
                             }
                         }
                     }
                 }
+            }
+            @if changes.len() > rows_max {
+                p { a href="/changes?all#ended" { "Show all " (changes.len()) } }
+            } @else if changes.len() > ENDED_MAX {
+                p.soft { "Older changes are in " a href="/audit" { "the audit log" } "." }
             }
         }
     }

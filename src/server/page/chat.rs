@@ -8,7 +8,7 @@ use aws_lc_rs::hmac::{self, Key};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use futures::channel::mpsc;
 use futures::{StreamExt as _, stream};
@@ -61,12 +61,12 @@ struct Turn {
     answer: String,
 }
 
-/// The page before the first question.
-pub(super) fn page() -> Page {
+/// The page before the first question, with `draft` in its input.
+pub(super) fn page(draft: Option<&str>) -> Page {
     Page {
         title: "Chat".to_owned(),
         tab: Tab::Chat,
-        parts: vec![intro(), composer(&Talk::default(), None)],
+        parts: vec![intro(), composer(&Talk::default(), None, draft)],
     }
 }
 
@@ -74,10 +74,11 @@ pub(super) fn page() -> Page {
 pub(super) async fn say(
     State(server): State<Server>,
     Extension(visitor): Sender,
+    uri: Uri,
     headers: HeaderMap,
     body: String,
 ) -> Response {
-    let site = server.site.seen_by(visitor);
+    let site = server.site.for_form(visitor, &uri);
     if !forms::is_own(&headers) {
         return forms::foreign();
     }
@@ -101,10 +102,16 @@ pub(super) async fn say(
             let parts = vec![
                 intro(),
                 turns(talk, &said),
-                composer(talk, Some(&server.seal)),
+                composer(talk, Some(&server.seal), None),
             ];
             let html = site
-                .frame(Page { parts, ..page() }, status.clone())
+                .frame(
+                    Page {
+                        parts,
+                        ..page(None)
+                    },
+                    status.clone(),
+                )
                 .html(None);
             let (before, after) = html.split_once(ANSWER_PLACE).unwrap_or_default();
             (before.to_owned(), after.to_owned())
@@ -237,7 +244,7 @@ fn turns(talk: &Talk, said: &str) -> Markup {
     }
 }
 
-fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
+fn composer(talk: &Talk, seal: Option<&Key>, draft: Option<&str>) -> Markup {
     let json = serde_json::to_string(talk).unwrap_or_default();
     let hidden = html! {
         @if let Some(seal) = seal {
@@ -245,20 +252,14 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
             input type="hidden" name="seal" value=(hex::encode(hmac::sign(seal, json.as_bytes())));
         }
     };
-    let choices: Vec<(&str, &str)> = match talk.conversation.choices() {
-        [] if talk.turns.is_empty() => EXAMPLES.map(|example| (example, example)).to_vec(),
-        choices => choices
-            .iter()
-            .map(|choice| (choice.command.as_str(), choice.label.as_str()))
-            .collect(),
-    };
+    let choices = talk.conversation.choices();
 
     html! {
         // The first button of a form is the one that the Enter key presses.
         form id="composer" method="post" action="/chat" {
             (hidden)
             div.composer {
-                input name="say" aria-label="Question or request"
+                input name="say" value=[draft] aria-label="Question or request"
                     placeholder="Ask a question, or say what to change"
                     autocomplete="off" autofocus required;
                 button.button.main { "Send" }
@@ -267,8 +268,16 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
         @if !choices.is_empty() {
             form.actions id="choices" method="post" action="/chat" {
                 (hidden)
-                @for (said, label) in choices {
-                    button.button name="say" value=(said) { (label) } " "
+                @for choice in choices {
+                    button.button name="say" value=(choice.command) { (choice.label) } " "
+                }
+            }
+        } @else if talk.turns.is_empty() {
+            // An example only fills the input, because it can name a real topic.
+            p.actions id="examples" {
+                @for example in EXAMPLES {
+                    @let text: String = form_urlencoded::byte_serialize(example.as_bytes()).collect();
+                    a.button href={ "/chat?say=" (text) } { (example) } " "
                 }
             }
         }

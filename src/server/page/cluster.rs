@@ -10,7 +10,7 @@ use super::frame::Tab;
 use super::partitions::{self, count_link, only};
 use super::parts::{self, Sign, broker_link, dot, view};
 use super::site::{Page, Site};
-use super::{single_node, what_if};
+use super::{decisions, single_node, what_if};
 use crate::server::access::Visitor;
 use tanist_model::answer::impact::Availability;
 use tanist_model::answer::replication::{
@@ -18,7 +18,7 @@ use tanist_model::answer::replication::{
 };
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::risk::RisksView;
-use tanist_model::answer::status::{BrokerView, NodeView, Quorum, StatusView};
+use tanist_model::answer::status::{BrokerView, NodeView, PlanView, Quorum, StatusView};
 use tanist_model::basics::ids::{NodeId, Rack};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::Reachability;
@@ -41,6 +41,7 @@ struct ClusterData<'a> {
     partitions: Option<PartitionCounts>,
     brokers: Option<BrokersView>,
     risks: Option<Box<RisksView>>,
+    waiting_plans: Vec<PlanView>,
 }
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
@@ -61,6 +62,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         partitions,
         brokers,
         risks,
+        waiting_plans: decisions::waiting_plans(site, status).await,
     };
     let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
     let overview = render::overview(status, partitions.map(|counts| counts.partitions), failures);
@@ -117,12 +119,6 @@ pub(super) async fn risks(site: &Site) -> Option<Box<RisksView>> {
 }
 
 fn verdict(overview: &Overview, status: &StatusView) -> Markup {
-    let sign = match overview.urgency {
-        Urgency::Fine => Sign::Good,
-        Urgency::AtRisk => Sign::Warning,
-        Urgency::Outage => Sign::Bad,
-        Urgency::Unknown => Sign::Unknown,
-    };
     let show = html! { @if let Some(worst) = status.impacts.first() {
         @let refuses = worst.effect == Availability::RefusesWrites;
         @let problem = Some(
@@ -134,7 +130,7 @@ fn verdict(overview: &Overview, status: &StatusView) -> Markup {
     } };
 
     parts::verdict_with(
-        sign,
+        overview.urgency.into(),
         &overview.headline,
         &parts::linked(&overview.more),
         &show,
@@ -205,11 +201,10 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
                 @for (key, title) in &overview.alerts {
                     dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } }
                 }
-                @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref())
-                {
+                @for plan in &data.waiting_plans {
                     dd {
-                        a href={ "/changes#plan-" (plan.short()) } { "Show the plan" } " "
-                        (parts::decide(visitor, plan))
+                        a href={ "/changes#plan-" (plan.digest.short()) } { "Show the plan" } " "
+                        (decisions::forms(visitor, plan))
                     }
                 }
             }

@@ -108,7 +108,7 @@ fn control(request: RequestBody) -> Option<Control> {
             let broker = check.broker;
             return link(
                 &format!("/brokers/{broker}"),
-                &format!("check whether {broker} may be restarted"),
+                &format!("the restart check of {broker}"),
             );
         }
         RequestBody::Why { question } => {

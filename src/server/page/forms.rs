@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::site::Site;
 use super::{Sender, Server, answer, frame, parts};
+use crate::command_language::change::setting_value;
 use tanist_model::answer::change::ChangeView;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::ChangeStatus;
@@ -76,10 +77,11 @@ pub(super) fn fingerprint(ChangeView { plan, review, .. }: &ChangeView) -> Strin
 pub(super) async fn send(
     State(server): State<Server>,
     Extension(visitor): Sender,
+    uri: Uri,
     headers: HeaderMap,
     body: String,
 ) -> Response {
-    let site = server.site.seen_by(visitor);
+    let site = server.site.for_form(visitor, &uri);
     if !is_own(&headers) {
         return foreign();
     }
@@ -172,14 +174,16 @@ pub(crate) fn field(text: &str, name: &str) -> Option<String> {
 /// Returns the address to which the browser goes back after a form, usually the `Referer`. A page
 /// that shows an answer cannot be opened again, so its forms name the page before it in the field
 /// `back`.
-fn page_of(headers: &HeaderMap, body: &str) -> String {
+pub(super) fn page_of(headers: &HeaderMap, body: &str) -> String {
     let page =
         field(body, "back").or_else(|| Some(headers.get(REFERER)?.to_str().ok()?.to_owned()));
     let page = page.and_then(|page| Some(page.parse::<Uri>().ok()?.path_and_query()?.to_string()));
     // Browsers read `//host` and `/\host` as the address of another host.
     let is_page = |page: &String| {
-        page.strip_prefix('/')
-            .is_some_and(|rest| !rest.starts_with(['/', '\\']) && !matches!(rest, "do" | "people"))
+        page.strip_prefix('/').is_some_and(|rest| {
+            let is_answer = matches!(rest.split('?').next(), Some("do" | "people"));
+            !rest.starts_with(['/', '\\']) && !is_answer
+        })
     };
     page.filter(is_page).unwrap_or_else(|| "/".to_owned())
 }
@@ -193,22 +197,29 @@ fn read_request(body: &str) -> Result<RequestBody, String> {
         .find(|(name, _)| name == "request")
         .ok_or("The form has no request.")?;
     let mut request: Value = serde_json::from_str(&request.1).map_err(|error| error.to_string())?;
+    let mut largest = None;
     for (name, text) in fields.iter().filter(|(name, _)| name.starts_with('/')) {
         let part = request
             .pointer_mut(name)
             .ok_or_else(|| format!("The request has no part {name}."))?;
-        *part = match part {
-            Value::Number(_) => text
-                .trim()
-                .parse::<u64>()
-                .map_err(|_| format!("{text:?} is not a whole number."))?
-                .into(),
-            _ => text.trim().into(),
+        *part = if part.is_number() {
+            let number = text.trim().parse::<u64>();
+            let number = number.map_err(|_| format!("{text:?} is not a whole number."))?;
+            largest = largest.max(Some(number));
+            number.into()
+        } else if name.ends_with("setting/value") {
+            setting_value(text).into()
+        } else {
+            text.trim().into()
         };
     }
 
-    serde_json::from_value(request)
-        .map_err(|error| format!("The form contains an invalid value: {error}."))
+    serde_json::from_value(request).map_err(|error| match largest {
+        Some(number) if error.to_string().starts_with("invalid value: integer") => {
+            format!("{number} is too large.")
+        }
+        _ => format!("The form is not valid: {error}."),
+    })
 }
 
 #[cfg(test)]
@@ -270,6 +281,10 @@ mod tests {
                 format!("{incidents}&/incidents/days=7"),
                 "no part /incidents/days",
             ),
+            (
+                format!("{incidents}&/incidents/limit=5000000000"),
+                "5000000000 is too large.",
+            ),
             ("x=1".to_owned(), "no request"),
         ] {
             let error = read_request(&body).unwrap_err();
@@ -278,11 +293,21 @@ mod tests {
     }
 
     #[test]
+    fn default_resets_a_setting() {
+        let request = r#"{"change":{"propose":{"request":{"tanist_setting":{"name":"act.mode","value":"auto"}}}}}"#;
+        let value = "/change/propose/request/tanist_setting/value";
+        let read = read_request(&format!("request={request}&{value}=default")).unwrap();
+        let reset = read_request(&format!("request={}", request.replace("\"auto\"", "null")));
+        assert_eq!(Ok(read), reset);
+    }
+
+    #[test]
     fn way_back_stays_on_this_node() {
         for (back, page) in [
             ("/topics/orders", "/topics/orders"),
             ("//evil.example", "/"),
             ("/do", "/"),
+            ("/do?load=7", "/"),
             ("x", "/"),
         ] {
             assert_eq!(page_of(&HeaderMap::new(), &format!("back={back}")), page);

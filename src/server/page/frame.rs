@@ -7,7 +7,9 @@ use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::controls::with_code;
+use super::page_load::PageLoad;
 use super::parts;
+use super::sign_in;
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
 use tanist_model::answer::status::{PauseView, PlanState, StatusView};
@@ -37,21 +39,36 @@ pub(super) enum Tab {
     Settings,
 }
 
-pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Option<&str>) -> Markup {
+pub(super) fn html(
+    page: &Page,
+    status: &StatusView,
+    site: &Site,
+    address: Option<&str>,
+    load: PageLoad,
+) -> Markup {
     let link = |tab, address: &str, name: &str| {
         html! { a href=(address) aria-current=[(page.tab == tab).then_some("page")] { (name) } }
     };
     let content = html! {
         div.notice id="notice" role="status" tabindex="-1" hidden { div {
             b { "This page was last updated " span id="age" { "0\u{a0}s" } " ago." }
-            " It cannot reach " (status.node) " and keeps trying."
-            @for (node, page) in &site.options.nodes {
-                " " a href={ (page) (address.unwrap_or("/")) } { "Open " (node) }
+            span id="unreachable" {
+                " It cannot reach " (status.node) " and keeps trying."
+                @for (node, page) in &site.options.nodes {
+                    " " a href={ (page) (address.unwrap_or("/")) } { "Open " (node) }
+                }
+            }
+            span id="signed-out" hidden {
+                " Your session has ended. "
+                a href=(sign_in::address(address.unwrap_or("/"))) { "Sign in again" }
             }
         } }
+        (unsent())
         script src="/tanist.js" defer {}
         (header(page.tab, status, site))
-        main.page id="main" data-live=[address] { @for part in &page.parts { (part) } }
+        main.page id="main" data-live=[address.map(|address| load.mark(address))] {
+            @for part in &page.parts { (part) }
+        }
         // Buttons inside sentences submit this hidden form, because HTML allows no form there.
         form id="do" method="post" action="/do" hidden {}
         footer.foot {
@@ -68,6 +85,11 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
     };
 
     document(&title(&page.title, status, site), &content)
+}
+
+/// The place where the page's script says that it has not sent a form.
+pub(crate) fn unsent() -> Markup {
+    html! { div.notice id="unsent" role="alert" tabindex="-1" hidden { div {} } }
 }
 
 /// Puts the head and the symbols around the content of a page.
@@ -93,6 +115,14 @@ pub(crate) fn document(title: &Markup, content: &Markup) -> Markup {
 
 /// An error page that says why the requested page cannot be shown.
 pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
+    let again = html! { @if status == StatusCode::SERVICE_UNAVAILABLE {
+        p { a.button.main href="" { "Try again" } }
+    } };
+    problem_with(status, why, &again)
+}
+
+/// An error page with a link to what helps.
+pub(super) fn problem_with(status: StatusCode, why: &str, remedy: &Markup) -> Response {
     let (first, more) = why.trim_end().split_once('\n').unwrap_or((why, ""));
     let content = html! {
         header.top {
@@ -100,9 +130,7 @@ pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
         }
         main.page id="main" {
             (parts::verdict(parts::Sign::Unknown, first, &with_code(more)))
-            @if status == StatusCode::SERVICE_UNAVAILABLE {
-                p { a.button.main href="" { "Try again" } }
-            }
+            (remedy)
             p { a href="/" { "Open the cluster page" } }
         }
     };

@@ -3,21 +3,23 @@
 
 use std::time::Duration;
 
+use axum::http::Uri;
 use maud::{Markup, html};
 
 use super::controls::{with_code, with_controls};
+use super::decisions;
 use super::frame::Tab;
 use super::partitions::{count_link, only};
 use super::parts::{self, Sign, broker_link, dot};
-use super::site::{Page, PageError, Site};
+use super::site::{Page, PageError, Site, parameter};
 use crate::server::access::Visitor;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::incident::{
     IncidentReport, IncidentResponse, IncidentsView, PresentLeaders,
 };
 use tanist_model::answer::replication::PartitionView;
-use tanist_model::answer::response::{NotFound, OperatorResponse};
-use tanist_model::answer::status::{IncidentView, StatusView};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::{IncidentView, PlanView, StatusView};
 use tanist_model::audit::record::finding_of;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Moment;
@@ -40,10 +42,36 @@ const LISTED_MAX: u32 = 20;
 /// and later ones mostly repeat why Tanist waits.
 const RECORDS_MAX: u32 = 200;
 
+/// One failure of an incident. A broker can fail again before its incident ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Failure {
+    id: IncidentId,
+    /// `None` means the last failure.
+    began_wall_ms: Option<u64>,
+}
+
+impl Failure {
+    /// Reads an address such as `/incidents/inc-17?began=1800000000000`.
+    pub(super) fn at(id: &str, uri: &Uri) -> Option<Self> {
+        Some(Self {
+            id: id.parse().ok()?,
+            began_wall_ms: parameter(uri, "began").and_then(|text| text.parse().ok()),
+        })
+    }
+}
+
+/// Returns the address of a failure's page, or of a file below it.
+fn address(report: &IncidentReport, file: &str) -> String {
+    format!(
+        "/incidents/{}{file}?began={}",
+        report.id, report.began_wall_ms
+    )
+}
+
 pub(super) async fn page(
     site: &Site,
     status: &StatusView,
-    id: Option<IncidentId>,
+    failure: Option<Failure>,
 ) -> Result<Page, PageError> {
     let list = list(site).await?;
     let hurts = |open: &&IncidentView| {
@@ -58,16 +86,22 @@ pub(super) async fn page(
         .min_by_key(|open| (!hurts(open), open.open_for))
         .map(|open| open.id);
 
-    let Some(id) = id
+    let Some(id) = failure
+        .map(|failure| failure.id)
         .or(open)
         .or_else(|| list.incidents.first().map(|newest| newest.id))
     else {
         return Ok(without_incidents(status, &list));
     };
 
-    let story = story(site, id, status.now_wall_ms, list.session_timeout).await?;
+    let failure = failure.unwrap_or(Failure {
+        id,
+        began_wall_ms: None,
+    });
+    let story = story(site, failure, status.now_wall_ms, list.session_timeout).await?;
+    let plans = decisions::waiting_plans(site, status).await;
     let mut parts = vec![
-        verdict(&story, status, &site.visitor),
+        verdict(&story, status, &plans, &site.visitor),
         answers(&story),
         race(&story),
         details(&story),
@@ -77,7 +111,7 @@ pub(super) async fn page(
     ));
     parts.push(html! { div.sections id="choices" { (choices(&story)) } });
     parts.push(records(&story));
-    parts.push(html! { section.part id="earlier" { (incidents(&list, id)) } });
+    parts.push(html! { section.part id="earlier" { (incidents(&list, &story.report)) } });
     let title = format!("{id}: {}", story.problem);
     Ok(Page {
         title,
@@ -102,7 +136,7 @@ pub(super) async fn list(site: &Site) -> Result<Box<IncidentsView>, PageError> {
 
 async fn story(
     site: &Site,
-    id: IncidentId,
+    Failure { id, began_wall_ms }: Failure,
     now_wall_ms: u64,
     session_timeout: Duration,
 ) -> Result<IncidentStory, PageError> {
@@ -149,9 +183,15 @@ async fn story(
     let present = partitions
         .as_deref()
         .map_or(PresentLeaders::Unknown, PresentLeaders::InList);
-    let missing =
-        || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
-    incident_story(&entries, &others, present, now_wall_ms, session_timeout).ok_or_else(missing)
+    incident_story(
+        &entries,
+        &others,
+        began_wall_ms,
+        present,
+        now_wall_ms,
+        session_timeout,
+    )
+    .ok_or(PageError::NoIncident(id))
 }
 
 /// Returns the first page of the partitions that have a replica on the broker of an incident.
@@ -168,14 +208,13 @@ async fn partitions_of_broker(site: &Site, entries: &[AuditEntry]) -> Option<Vec
 }
 
 /// Returns a report about an incident as Markdown.
-pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, PageError> {
-    let id: IncidentId = id.parse().map_err(|_| PageError::NotFound)?;
+pub(super) async fn markdown(site: &Site, failure: Failure) -> Result<String, PageError> {
     let IncidentsView {
         now_wall_ms,
         session_timeout,
         ..
     } = *list(site).await?;
-    let story = story(site, id, now_wall_ms, session_timeout).await?;
+    let story = story(site, failure, now_wall_ms, session_timeout).await?;
 
     let mut text = incident_markdown(&story);
     if let Some(missing) = site.missing.get() {
@@ -185,7 +224,12 @@ pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, PageError>
     Ok(text)
 }
 
-fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Markup {
+fn verdict(
+    story: &IncidentStory,
+    status: &StatusView,
+    plans: &[PlanView],
+    visitor: &Visitor,
+) -> Markup {
     let IncidentReport {
         id, end, response, ..
     } = &story.report;
@@ -199,7 +243,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
     let now = render::overview(status, None, &[])
         .incidents
         .into_iter()
-        .find(|open| open.id == *id);
+        .find(|open| open.id == *id && end.is_none());
     let began = render::time_text(story.report.began_wall_ms, status.now_wall_ms);
     let more = html! {
         @if let Some(doubt) = &story.answers.doubt { b { (doubt) } " " }
@@ -222,10 +266,11 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         .iter()
         .any(|broker| broker.id == story.report.broker && broker.responds());
     let undo = RequestBody::Undo { incident: *id };
+    let waiting = now.as_ref().and_then(|open| open.plan);
     let actions = html! {
-        a.button href={ "/incidents/" (id) "/report.md" } { "Report" } " "
-        @if let Some(plan) = now.as_ref().and_then(|open| open.plan.as_ref()) {
-            (parts::decide(visitor, plan))
+        a.button href=(address(&story.report, "/report.md")) { "Report" } " "
+        @if let Some(plan) = plans.iter().find(|plan| Some(plan.digest) == waiting) {
+            (decisions::forms(visitor, plan))
         }
         @if end.is_none() && acted && responds && story.report.partitions_led > 0 {
             (parts::button(visitor, &undo, &format!("Let {} lead now", story.report.broker), false))
@@ -289,13 +334,17 @@ fn race(story: &IncidentStory) -> Markup {
         return nothing;
     }
 
+    let approval = match story.report.response {
+        IncidentResponse::MovedLeadership { .. } => cost.approval,
+        _ => Duration::ZERO,
+    };
     let scale = Scale::of(&[cost.kafka_alone, with.map(Outage::About)]);
     html! {
         figure.race id="race" aria-label="From the last sign of life until writes work" {
             @if has_totals { (scale.axis()) }
             @if let Some(alone) = alone { (kafka_alone(alone, story.session_timeout, &scale)) }
             @if let Some(with) = with {
-                (with_tanist(name, &shares(measured, with, cost.beyond_help), gain, &scale))
+                (with_tanist(name, &shares(measured, with, approval, cost.beyond_help), gain, &scale))
             }
             @if !story.stages.is_empty() { (stages(&story.stages, has_totals.then_some(&scale))) }
         }
@@ -336,13 +385,17 @@ struct Share {
 }
 
 /// Splits the time without writes by whom clients waited for: Tanist, a person, Kafka or a repair.
-/// Only the stages of the failover are attributed to Tanist. `beyond_help` is the number of
-/// partitions that had too few replicas for any new leader to help.
-fn shares(stages: &[Stage], total: Duration, beyond_help: u32) -> Vec<Share> {
+/// Only the stages of the failover are attributed to Tanist. `approval` is the wait for a person, and
+/// `beyond_help` the number of partitions that had too few replicas for any new leader to help.
+fn shares(stages: &[Stage], total: Duration, approval: Duration, beyond_help: u32) -> Vec<Share> {
     let mut tanist = Duration::ZERO;
     let mut person = Duration::ZERO;
     let mut kafka = Duration::ZERO;
     let mut last = Duration::ZERO;
+    if stages.is_empty() {
+        person = approval.min(total);
+        last = person;
+    }
     for stage in stages {
         // Writes can work again before the last stage.
         let after = stage.after.min(total);
@@ -610,7 +663,8 @@ fn records(story: &IncidentStory) -> Markup {
 }
 
 /// The list of incidents.
-fn incidents(view: &IncidentsView, current: IncidentId) -> Markup {
+fn incidents(view: &IncidentsView, current: &IncidentReport) -> Markup {
+    let is_current = |one: &IncidentReport| address(one, "") == address(current, "");
     html! {
         header {
             div {
@@ -630,9 +684,7 @@ fn incidents(view: &IncidentsView, current: IncidentId) -> Markup {
             } }
             tbody { @for one in &view.incidents { tr {
                 th scope="row" {
-                    a href={ "/incidents/" (one.id) }
-                        aria-current=[(one.id == current).then_some("true")]
-                    {
+                    a href=(address(one, "")) aria-current=[is_current(one).then_some("true")] {
                         (one.id)
                     }
                 }
@@ -687,7 +739,7 @@ fn without_incidents(status: &StatusView, list: &IncidentsView) -> Page {
                 figure.race aria-label={ "Forecast for a crash of " (busiest.id) } {
                     (scale.axis())
                     (kafka_alone(alone, session_timeout, &scale))
-                    (with_tanist("With Tanist in mode auto", &shares(&[], with, 0), gain, &scale))
+                    (with_tanist("With Tanist in mode auto", &shares(&[], with, Duration::ZERO, 0), gain, &scale))
                 }
             }
         });
@@ -714,7 +766,8 @@ mod tests {
             text: String::new(),
         });
         let check = |stages: &[Stage], total_ms, beyond_help, expected: &[(&str, u128)]| {
-            let found: Vec<_> = shares(stages, Duration::from_millis(total_ms), beyond_help)
+            let total = Duration::from_millis(total_ms);
+            let found: Vec<_> = shares(stages, total, Duration::ZERO, beyond_help)
                 .iter()
                 .map(|share| (share.name, share.time.as_millis()))
                 .filter(|(_, time_ms)| *time_ms > 0)
@@ -728,5 +781,11 @@ mod tests {
         check(&stages, 4_000, 0, &[tanist, kafka, ("Afterwards", 700)]);
         check(&stages, 3_100, 0, &[tanist, ("Kafka", 100)]);
         check(&[], 9_000, 3, &[("Failover and wait for a repair", 9_000)]);
+
+        // The plan of another incident has waited for a person.
+        let joint = shares(&[], Duration::from_secs(10), Duration::from_secs(9), 0);
+        let times = joint.iter().map(|share| (share.name, share.time.as_secs()));
+        let times: Vec<_> = times.filter(|(_, time_s)| *time_s > 0).collect();
+        assert_eq!(times, [("Approval", 9), ("Failover", 1)]);
     }
 }

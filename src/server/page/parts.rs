@@ -4,13 +4,12 @@ use maud::{Markup, Render, html};
 
 use crate::server::access::Visitor;
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::basics::input::{DigestPrefix, Reason};
+use tanist_model::basics::input::Reason;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::observation::Reachability;
-use tanist_model::failover::plan::PlanDigest;
 use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
-use tanist_text::render::formatting;
+use tanist_text::render::{Urgency, formatting};
 
 /// The sign beside the first sentence of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +20,17 @@ pub(crate) enum Sign {
     /// Something is in progress, or waits for a person.
     Waiting,
     Unknown,
+}
+
+impl From<Urgency> for Sign {
+    fn from(urgency: Urgency) -> Self {
+        match urgency {
+            Urgency::Fine => Self::Good,
+            Urgency::AtRisk => Self::Warning,
+            Urgency::Outage => Self::Bad,
+            Urgency::Unknown => Self::Unknown,
+        }
+    }
 }
 
 pub(super) fn sign(sign: Sign) -> Markup {
@@ -82,7 +92,7 @@ pub(super) fn request(request: &RequestBody) -> Markup {
     html! { input type="hidden" name="request" value=(json(request)); }
 }
 
-fn json(request: &RequestBody) -> String {
+pub(super) fn json(request: &RequestBody) -> String {
     // Requests contain only text, numbers and lists, which JSON can always represent.
     serde_json::to_string(request).unwrap_or_default()
 }
@@ -155,45 +165,17 @@ pub(super) fn approval_reason(given: Option<&Reason>) -> Markup {
     }
 }
 
-/// The button that approves a plan or a change, with a field for the reason.
-pub(super) fn approve(
-    visitor: &Visitor,
-    request: &RequestBody,
-    change: Option<&ChangeRequest>,
-) -> Markup {
+/// The button that approves a change, with a field for the reason.
+pub(super) fn approve(visitor: &Visitor, request: &RequestBody, change: &ChangeRequest) -> Markup {
     if !may(visitor, request) {
         return html! {};
     }
-    let button = if change.is_some_and(ChangeRequest::is_recovery) {
+    let button = if change.is_recovery() {
         html! { button.button.danger { "Approve the recovery (cannot be undone)" } }
     } else {
         html! { button.button.main { "Approve" } }
     };
     form(request, &approval_reason(None), &button)
-}
-
-/// The buttons for a failover that waits for a person.
-pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
-    let Ok(digest) = plan.short().parse::<DigestPrefix>() else {
-        return html! {};
-    };
-
-    let reject = RequestBody::Reject {
-        digest: digest.clone(),
-        reason: Reason::to_fill_in(),
-    };
-    if visitor.role < reject.rule().role {
-        return html! {
-            "To approve it, "
-            a href="/sign-in" { "sign in" }
-            " or type " code { "tanist approve " (plan.short()) }
-        };
-    }
-
-    html! {
-        (approve(visitor, &RequestBody::Approve { digest, reason: None }, None))
-        (with_reason(visitor, &reject, "/reject/reason", "Reject"))
-    }
 }
 
 /// The icon that shows whether a node can reach a broker.

@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CACHE_CONTROL;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use strum::VariantNames as _;
@@ -107,6 +107,7 @@ fn roles(current: UserRole) -> Markup {
 pub(super) async fn send(
     State(server): State<Server>,
     Extension(visitor): Sender,
+    uri: Uri,
     headers: HeaderMap,
     body: String,
 ) -> Response {
@@ -115,7 +116,7 @@ pub(super) async fn send(
     }
 
     let field = |name| forms::field(&body, name).unwrap_or_default();
-    let site = server.site.seen_by(visitor);
+    let site = server.site.for_form(visitor, &uri);
     let attempt = forms::Attempt {
         request: None,
         seen_plan: None,
@@ -129,8 +130,11 @@ pub(super) async fn send(
 
     if field("do") == ADD
         && let OperatorResponse::People(known) = site.ask(RequestBody::People).await
-        && known.people.contains_key(&person)
+        && let Some(known) = known.people.get(&person)
     {
+        if field("role").parse() == Ok(known.role) {
+            return Redirect::to(&attempt.back).into_response();
+        }
         let why =
             format!("Tanist did nothing.\n{person} is in the list already. Change the role there.");
         return frame::problem(StatusCode::CONFLICT, &why);
@@ -153,13 +157,24 @@ pub(super) async fn send(
         }
     };
 
-    match (site.ask(request).await, token) {
+    // Each new token makes the request another one, so the ID comes from the form.
+    let id = site.request_id(body.as_bytes());
+    match (site.ask_once(request, Some(id)).await, token) {
         (OperatorResponse::Change(view), token) if view.summary.status == ChangeStatus::Done => {
             match token {
                 Some(token) => show_token(&site, &person, &token).await,
-                None => Redirect::to("/settings#people").into_response(),
+                None => Redirect::to(&attempt.back).into_response(),
             }
         }
+        // The trio has carried out this form before, with another token.
+        (OperatorResponse::Done { .. }, Some(_)) => frame::problem_with(
+            StatusCode::OK,
+            &format!(
+                "The new token of {person} was created.\n\
+                 Tanist shows a token only once. If you have not copied it, replace it."
+            ),
+            &html! { p { a href=(attempt.back) { "Back to the settings" } } },
+        ),
         (other, _) => answer::show(&site, &other, &attempt).await,
     }
 }

@@ -17,6 +17,7 @@ use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::changeable::{HOUSE_RULES, TANIST_SETTINGS};
 use tanist_model::settings::mode::Mode;
+use tanist_text::Text;
 use tanist_text::render::{self, Style};
 
 /// The page lists at most this many past changes of settings.
@@ -41,6 +42,36 @@ const MODES: [(Mode, &str, &str); 3] = [
 ];
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
+    let parts = vec![
+        verdict(status, &site.visitor),
+        mode(status, &site.visitor),
+        house_rules(status, site),
+        others(status, site),
+        people::part(site).await,
+        receivers(site),
+        permissions(site).await,
+        history(status, site).await,
+        files(status, site),
+    ];
+
+    Page {
+        title: "Settings".to_owned(),
+        tab: Tab::Settings,
+        parts,
+    }
+}
+
+fn verdict(status: &StatusView, visitor: &Visitor) -> Markup {
+    let hindrances = render::hindrances(status, str::to_owned);
+    if !hindrances.is_empty() {
+        let headline = match status.paused {
+            Some(_) => "Tanist is paused.",
+            None => "Tanist cannot act now.",
+        };
+        let why = with_controls(&Text::join(hindrances, " "), visitor);
+        return parts::verdict(Sign::Warning, headline, &why);
+    }
+
     let (headline, more) = match status.mode {
         Mode::Observe => (
             "Tanist only watches.",
@@ -55,24 +86,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
             "All other plans wait for a person.",
         ),
     };
-
-    let parts = vec![
-        parts::verdict(Sign::Good, headline, more),
-        mode(status, &site.visitor),
-        house_rules(status, site),
-        others(status, site),
-        people::part(site).await,
-        receivers(site),
-        permissions(site).await,
-        history(status, site).await,
-        files(site),
-    ];
-
-    Page {
-        title: "Settings".to_owned(),
-        tab: Tab::Settings,
-        parts,
-    }
+    parts::verdict(Sign::Good, headline, more)
 }
 
 fn change(name: &str, value: &str) -> RequestBody {
@@ -171,7 +185,7 @@ fn others(status: &StatusView, site: &Site) -> Markup {
     html! {
         section.part id="others" {
             (parts::heading("Settings that can change without a restart",
-                "They apply on all nodes. All other settings stand in the files of the nodes."))
+                "They apply on all nodes. To use the files of the nodes again, write “default”."))
             @for setting in TANIST_SETTINGS
                 .iter()
                 .filter(|setting| !["act.mode", HOUSE_RULES].contains(&setting.name))
@@ -258,12 +272,7 @@ async fn permissions(site: &Site) -> Markup {
 }
 
 async fn history(status: &StatusView, site: &Site) -> Markup {
-    let OperatorResponse::Changes(changes) =
-        site.ask(RequestBody::Change(ChangeCommand::List)).await
-    else {
-        return html! {};
-    };
-
+    let changes = super::changes::list(site).await;
     let is_own =
         |change: &&ChangeSummary| matches!(change.request, ChangeRequest::TanistSetting { .. });
     let own: Vec<&ChangeSummary> = changes.iter().filter(is_own).take(HISTORY_MAX).collect();
@@ -289,15 +298,20 @@ async fn history(status: &StatusView, site: &Site) -> Markup {
 }
 
 /// All settings of this node. Passwords are in files of their own, so there are none here.
-fn files(site: &Site) -> Markup {
+fn files(status: &StatusView, site: &Site) -> Markup {
     html! {
         section.part id="files" {
             details {
-                summary.link { "Show all settings of this node" }
+                summary.link { "Show the settings file of this node, with the defaults" }
                 dl.facts {
                     @for (name, value) in site.options.settings.iter() {
                         dt { code { (name) } }
-                        dd { (value) }
+                        dd {
+                            (value)
+                            @if let Some(changed) = status.settings.get(name) {
+                                ", but changed to " b { (changed.value) }
+                            }
+                        }
                     }
                 }
             }

@@ -4,19 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{ConnectInfo, Extension, State};
+use axum::extract::{ConnectInfo, Extension, Request, State};
 use axum::http::header::SET_COOKIE;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
+use super::controls::with_code;
 use super::site::{Answer, PageError, parameter};
 use super::{forms, frame};
 use crate::command_language::people::account_request;
 use crate::command_language::respondent::request_id;
 use crate::server::access::{
     Access, Account, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie,
-    session_cookie,
+    cookie_name, session_cookie,
 };
 use crate::server::http::Client;
 use crate::server::people::People;
@@ -332,8 +333,24 @@ pub(super) async fn sign_out(
     with_cookie("", Duration::ZERO, &access.origin(&client, &headers), "/")
 }
 
+/// Answers a person who is not signed in. A form is not kept until after the sign-in, because the
+/// cluster may have changed by then.
+pub(crate) fn ask_to_sign_in(request: &Request) -> Response {
+    if request.method().is_safe() {
+        let next = request.uri().path_and_query();
+        return Redirect::to(&address(next.map_or("/", |path| path.as_str()))).into_response();
+    }
+
+    let sign_in = address(&forms::page_of(request.headers(), ""));
+    frame::problem_with(
+        StatusCode::UNAUTHORIZED,
+        "Tanist did nothing.\nYour session has ended. Sign in, and then send the form again.",
+        &html! { p { a.button.main href=(sign_in) { "Sign in again" } } },
+    )
+}
+
 /// Returns the address of the sign-in page. After signing in, the person is sent on to `next`.
-pub(crate) fn address(next: &str) -> String {
+pub(super) fn address(next: &str) -> String {
     format!("/sign-in?{}", encode(&[("next", next)]))
 }
 
@@ -371,7 +388,8 @@ fn cookie_text(name: &str, value: &str, lasts: Duration, origin: &str) -> String
         ""
     };
     format!(
-        "{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}",
+        "{}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}",
+        cookie_name(name, origin),
         lasts.as_secs()
     )
 }
@@ -394,7 +412,7 @@ fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
                         @if access.start_token.is_some() {
                             "This token is not valid."
                         } @else {
-                            (problem.text())
+                            (with_code(problem.text()))
                         }
                     }
                 }

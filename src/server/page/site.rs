@@ -9,10 +9,12 @@ use futures::future::BoxFuture;
 use maud::{Markup, html};
 
 use super::frame::{self, Tab};
+use super::page_load::PageLoad;
 use super::{
     alerts, audit, broker, changes, chat, cluster, forms, groups, incident, partitions, parts,
     settings, topic, topics, what_if,
 };
+use crate::command_language::respondent::request_id;
 use crate::server::access::Visitor;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::StatusView;
@@ -39,6 +41,8 @@ pub struct Site {
     /// Collects the missing audit records that answers report while a page is built, so that the
     /// page mentions them only once.
     pub(super) missing: Arc<OnceLock<MissingAuditRecords>>,
+    /// The loaded page whose form is being carried out.
+    sender: Option<PageLoad>,
 }
 
 /// What the pages show of the settings.
@@ -64,11 +68,12 @@ pub(super) enum Screen {
     Cluster,
     Alerts,
     /// `None` means the newest incident.
-    Incident(Option<IncidentId>),
-    Changes,
+    Incident(Option<incident::Failure>),
+    Changes(changes::Ended),
     /// A change with its plan, and its effect beside the forecast.
     Change(ChangeId),
-    Chat,
+    /// The chat, with this text in its input.
+    Chat(Option<String>),
     Broker(BrokerId),
     Topic(TopicName),
     Topics,
@@ -100,6 +105,7 @@ pub(super) struct FramedPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PageError {
     NotFound,
+    NoIncident(IncidentId),
     /// The node did not return the data for the page. Contains its response.
     Unanswered(Box<OperatorResponse>),
 }
@@ -112,7 +118,23 @@ impl Site {
             visitor,
             options: Arc::new(options),
             missing: Arc::default(),
+            sender: None,
         }
+    }
+
+    /// Returns the site that carries out a form which `visitor` has sent to `uri`. If the same page
+    /// sends the same request again, it gets the same ID, and so is carried out only once.
+    pub(super) fn for_form(&self, visitor: Visitor, uri: &Uri) -> Self {
+        Self {
+            sender: Some(PageLoad::at(uri)),
+            ..self.seen_by(visitor)
+        }
+    }
+
+    /// Returns the ID for a request with this content.
+    pub(super) fn request_id(&self, content: &[u8]) -> RequestId {
+        self.sender
+            .map_or_else(request_id, |page| page.request_id(content))
     }
 
     /// Returns the site as somebody else sees it.
@@ -138,10 +160,11 @@ impl Site {
         body: RequestBody,
         id: Option<RequestId>,
     ) -> OperatorResponse {
-        match self.visitor.request(
-            id.unwrap_or_else(crate::command_language::respondent::request_id),
-            body,
-        ) {
+        let id = id.unwrap_or_else(|| match self.sender {
+            Some(page) if !body.only_reads() => page.request_id(parts::json(&body).as_bytes()),
+            _ => request_id(),
+        });
+        match self.visitor.request(id, body) {
             Ok(request) => (self.answer)(request).await,
             Err(refusal) => OperatorResponse::Refused(refusal),
         }
@@ -184,9 +207,9 @@ impl Site {
             Screen::Cluster => cluster::page(self, &status).await,
             Screen::Alerts => alerts::page(self, &status).await,
             Screen::Incident(id) => incident::page(self, &status, *id).await?,
-            Screen::Changes => changes::page(self, &status).await,
-            Screen::Change(id) => changes::one(self, status.now_wall_ms, *id).await?,
-            Screen::Chat => chat::page(),
+            Screen::Changes(ended) => changes::page(self, &status, *ended).await,
+            Screen::Change(id) => changes::one(self, &status, *id).await?,
+            Screen::Chat(draft) => chat::page(draft.as_deref()),
             Screen::Broker(id) => broker::page(self, &status, *id).await?,
             Screen::Topic(name) => topic::page_or_search(self, &status, name).await?,
             Screen::Partitions(query) => partitions::page(self, &status, query).await?,
@@ -217,10 +240,10 @@ impl Screen {
             [""] => Self::Cluster,
             ["alerts"] => Self::Alerts,
             ["incidents"] => Self::Incident(None),
-            ["incidents", id] => Self::Incident(Some(id.parse().ok()?)),
-            ["changes"] => Self::Changes,
+            ["incidents", id] => Self::Incident(Some(incident::Failure::at(id, uri)?)),
+            ["changes"] => Self::Changes(changes::Ended::at(uri)),
             ["changes", id] => Self::Change(id.parse().ok()?),
-            ["chat"] => Self::Chat,
+            ["chat"] => Self::Chat(parameter(uri, "say")),
             ["brokers", id] => Self::Broker(id.parse().ok()?),
             ["partitions"] => Self::Partitions(partitions::query_at(uri)?),
             ["topics"] => Self::Topics,
@@ -243,12 +266,13 @@ impl FramedPage {
     /// Returns the whole page as HTML. The page's script gets live updates from `address`. With
     /// `None`, the page is not updated.
     pub(super) fn html(&self, address: Option<&str>) -> String {
-        let html = frame::html(&self.page, &self.status, &self.site, address);
-        for_cluster(&html.into_string(), &self.status.bootstrap_servers)
+        let load = PageLoad::new();
+        let html = frame::html(&self.page, &self.status, &self.site, address, load);
+        for_cluster(&load.mark_forms(&html.0), &self.status.bootstrap_servers)
     }
 
     /// Returns everything that can change, one element each.
-    pub(super) fn fragments(&self) -> Vec<String> {
+    pub(super) fn fragments(&self, load: PageLoad) -> Vec<String> {
         let Self { page, status, site } = self;
         let frame = [
             frame::title(&page.title, status, site),
@@ -257,7 +281,7 @@ impl FramedPage {
         frame
             .iter()
             .chain(&page.parts)
-            .map(|part| for_cluster(&part.0, &status.bootstrap_servers))
+            .map(|part| for_cluster(&load.mark_forms(&part.0), &status.bootstrap_servers))
             .collect()
     }
 }
@@ -266,6 +290,10 @@ impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         let (status, why) = match self {
             Self::NotFound => (StatusCode::NOT_FOUND, "There is no such page.\n".to_owned()),
+            Self::NoIncident(id) => (
+                StatusCode::NOT_FOUND,
+                format!("The audit log has no incident {id}.\n"),
+            ),
             Self::Unanswered(answer) => {
                 let status = match *answer {
                     OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,

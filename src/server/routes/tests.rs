@@ -168,6 +168,24 @@ async fn people_sign_in_with_a_token_that_no_script_can_read() {
 }
 
 #[tokio::test]
+async fn form_of_an_ended_session_says_that_nothing_was_done() {
+    let form = post("/do").header("Referer", "https://localhost:7403/alerts");
+    let (status, _, _, page) = send(&node(""), ELSEWHERE, form, PAUSE).await;
+    assert_eq!(status, StatusCode::UNAUTHORIZED);
+    for part in ["Tanist did nothing.", "href=\"/sign-in?next=%2Falerts\""] {
+        assert!(page.contains(part), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn nodes_on_one_host_have_different_cookies() {
+    let token = create_token().unwrap();
+    let body = format!("token={token}");
+    let (_, _, cookie, _) = send(&node(&token), ELSEWHERE, post("/sign-in"), &body).await;
+    assert!(cookie.starts_with("tanist-session-7403="), "{cookie}");
+}
+
+#[tokio::test]
 async fn chat_ignores_a_conversation_that_the_node_has_not_written() {
     let talk = r#"{"turns":[{"said":"FORGED","answer":""}],"conversation":{"focus":{},"choices":[],"said":[]}}"#;
     let body = form_urlencoded::Serializer::new(String::new())

@@ -160,20 +160,31 @@ pub(crate) fn answer_question(
     }
 }
 
-/// Answers a request that was carried out before. If it was for a new change, returns the change.
+/// Answers a request that was carried out before. If it was about a change, returns the change.
 pub(crate) fn answer_repeated(
     context: &StepContext<'_>,
     request: &OperatorRequest,
 ) -> OperatorResponse {
-    let wanted = match &request.body {
+    let changes = &context.state.changes;
+    let same = match &request.body {
         RequestBody::Change(
-            ChangeCommand::Propose { request, .. } | ChangeCommand::Suggest { request, .. },
-        ) => Some(request),
+            ChangeCommand::Propose {
+                request: wanted, ..
+            }
+            | ChangeCommand::Suggest {
+                request: wanted, ..
+            },
+        ) => changes.iter().rev().find(|(_, change)| {
+            change.by.person() == Some(&request.by) && change.plan.request == *wanted
+        }),
+        RequestBody::Change(
+            ChangeCommand::Approve { change, .. }
+            | ChangeCommand::Reject { change, .. }
+            | ChangeCommand::Pause { change, .. }
+            | ChangeCommand::Resume { change },
+        ) => changes.get_key_value(change),
         _ => None,
     };
-    let same = context.state.changes.iter().rev().find(|(_, change)| {
-        change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted
-    });
 
     match same {
         Some((id, change)) => show(context, Some(*id), change.clone()),

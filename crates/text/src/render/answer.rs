@@ -1,5 +1,6 @@
 //! Every answer of a node as text for people.
 
+pub(super) mod broker;
 pub(super) mod capacity;
 pub(super) mod doctor;
 pub(super) mod events;

@@ -305,7 +305,7 @@ fn next_failure(forecast: &FailureForecast) -> String {
         .unwrap_or_default()
 }
 
-fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
+pub(super) fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
     let IncidentView {
         id,
         kind,

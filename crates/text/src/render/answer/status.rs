@@ -1,6 +1,7 @@
 //! `tanist status`: first whether the cluster works and what needs a person, then the tables, then
 //! the details.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -237,9 +238,14 @@ pub(crate) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
         .collect()
 }
 
-/// Returns whether more nodes get responses from a broker than fail to reach it. A node does not
-/// count if its report is old, or if it still waits for a response.
+/// Returns whether more nodes get responses from a broker than fail to reach it.
 fn is_reached_now(broker: &BrokerView, view: &StatusView) -> bool {
+    responses_against_failures(broker, view).is_gt()
+}
+
+/// Compares how many nodes get responses from a broker with how many fail to reach it. A node does
+/// not count if its report is old, or if it still waits for a response.
+pub(crate) fn responses_against_failures(broker: &BrokerView, view: &StatusView) -> Ordering {
     let current = broker
         .observations
         .iter()
@@ -249,7 +255,7 @@ fn is_reached_now(broker: &BrokerView, view: &StatusView) -> bool {
     let responded =
         current.filter(|seen| matches!(seen, Reachability::Reachable | Reachability::Recovering));
 
-    responded.count() > failed.count()
+    responded.count().cmp(&failed.count())
 }
 
 /// Returns the silent brokers for which clients may still wait. New leaders do not free a client:
@@ -347,7 +353,7 @@ fn cannot_act(view: &StatusView) -> Vec<Text> {
 
 /// Says what keeps Tanist from acting, apart from its mode. `emphasize` changes the first words of
 /// each line.
-pub(crate) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Vec<Text> {
+pub fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Vec<Text> {
     let [cannot_act_here, cannot_act, paused] =
         ["Tanist cannot act here", "Tanist cannot act", "Paused"].map(emphasize);
     let mut lines = Vec::new();

@@ -124,14 +124,16 @@ pub struct RecordText {
 }
 
 /// Builds the story of an incident from `entries`, its audit records with the oldest first. The
-/// story describes the incident's last failure, and lists all of `entries`. `others` are audit
-/// records from the same period that do not belong to the incident.
+/// story describes the failure that began at `began_wall_ms`, or else the last one, and lists all
+/// of `entries`. `others` are audit records from the same period that do not belong to the
+/// incident.
 ///
 /// Returns `None` if the first entry belongs to no incident, or if the audit records describe no
 /// failure.
 pub fn incident_story(
     entries: &[AuditEntry],
     others: &[AuditEntry],
+    began_wall_ms: Option<u64>,
     present: PresentLeaders<'_>,
     now_wall_ms: u64,
     session_timeout: Duration,
@@ -143,7 +145,10 @@ pub fn incident_story(
         .map(|entry| (entry.index, &entry.record))
         .collect();
     let all = Vec::from_iter(all);
-    let summary = summarize(id, &all, present, session_timeout).next()?;
+    let failures = || summarize(id, &all, present, session_timeout);
+    let summary = began_wall_ms
+        .and_then(|wall_ms| failures().find(|one| one.report.began_wall_ms == wall_ms))
+        .or_else(|| failures().next())?;
 
     Some(IncidentStory {
         records: record_texts(entries, now_wall_ms),
@@ -213,7 +218,11 @@ fn headline(report: &IncidentReport) -> String {
         IncidentResponse::MovedLeadership { .. } => response_text(report),
         IncidentResponse::LeftToKafka => "Tanist left the election to Kafka".to_owned(),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
-        IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
+        IncidentResponse::AwaitedApproval => match (rejecter(report), report.end) {
+            (Some(by), _) => format!("{by} rejected Tanist's plan"),
+            (None, Some(_)) => "Tanist's plan was not approved in time".to_owned(),
+            (None, None) => "Tanist's plan needs approval".to_owned(),
+        },
         IncidentResponse::NoAction(_)
             if report.partitions_led == 0 && writes == Some(WriteStop::Unknown) =>
         {
@@ -233,6 +242,15 @@ fn headline(report: &IncidentReport) -> String {
         "{}, and {result}",
         sentences::problem(report.kind, report.broker)
     ))
+}
+
+/// Returns the person who has rejected the failover.
+fn rejecter(report: &IncidentReport) -> Option<String> {
+    let rejection = report.interventions.iter().rfind(|one| {
+        one.kind == InterventionKind::Rejected
+            && matches!(one.origin, Some(Origin::Finding { .. }) | None)
+    })?;
+    Some(escape(&rejection.by.0))
 }
 
 fn reason(report: &IncidentReport) -> Text {

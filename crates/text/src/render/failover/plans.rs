@@ -1,8 +1,10 @@
 //! Plans for people: first their state and the next command, then reasons and steps, then the
 //! scores of all candidates.
 
+use std::collections::BTreeSet;
+
 use tanist_model::answer::status::{PlanState, PlanView};
-use tanist_model::failover::plan::{Plan, Precondition, Step};
+use tanist_model::failover::plan::{Origin, Plan, Precondition, Step};
 use tanist_model::failover::ruling::GuardRuling;
 
 use super::choices::ChoicesText;
@@ -45,6 +47,24 @@ pub(crate) fn plans(plans: &[PlanView], style: Style) -> Text {
         table_text(&table),
         actions::command("tanist plan show PLAN")
     )
+}
+
+/// Names the kind of a plan and all its brokers: "the failover of b1 and b4".
+pub fn plan_subject(plan: &Plan) -> String {
+    match (&plan.origin, plan.isolated_broker()) {
+        (Origin::Isolation { broker, .. }, _) => format!("the isolation of {broker}"),
+        (_, Some(broker)) => format!("the isolation of {broker}"),
+        (Origin::Finding { .. }, None) => {
+            let brokers: BTreeSet<_> = plan.failed_brokers().map(|(broker, _)| broker).collect();
+            format!("the failover of {}", join_and(brokers))
+        }
+        (Origin::Failback { broker, .. }, None) => format!("the failback of {broker}"),
+        (Origin::Undo { incident, .. }, None) => format!("the undo of {incident}"),
+        (Origin::UnwantedRemoval { incident }, None) => {
+            format!("the cancellation of a reassignment in {incident}")
+        }
+        (Origin::Change { change, .. }, None) => format!("the next step of {change}"),
+    }
 }
 
 /// Says where a plan stands.

@@ -1,0 +1,50 @@
+//! Tells a form that is sent twice, by a double click or a reload, from the same form on a page that
+//! was loaded again.
+
+use axum::http::Uri;
+
+use super::site::parameter;
+use crate::command_language::respondent::{repeatable_request_id, request_id};
+use tanist_model::basics::ids::RequestId;
+
+/// The addresses of the forms that can change something.
+const FORM_ADDRESSES: [&str; 3] = ["/do", "/people", "/chat"];
+
+/// A random number that a page gets when it is loaded, and keeps through its live updates. It is the
+/// idempotency key of the page's forms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct PageLoad(u64);
+
+impl PageLoad {
+    pub(super) fn new() -> Self {
+        Self(request_id().0)
+    }
+
+    /// Returns the page that has sent a request to this address, or a new one if it names none.
+    pub(super) fn at(uri: &Uri) -> Self {
+        let number = parameter(uri, "load").and_then(|text| text.parse().ok());
+        number.map_or_else(Self::new, Self)
+    }
+
+    /// Adds this page's number to an address.
+    pub(super) fn mark(self, address: &str) -> String {
+        let separator = if address.contains('?') { '&' } else { '?' };
+        format!("{address}{separator}load={}", self.0)
+    }
+
+    /// Adds this page's number to the address of each form. No text of a user can look like such an
+    /// attribute, because its quotation marks are escaped.
+    pub(super) fn mark_forms(self, html: &str) -> String {
+        let attribute = |address: &str| format!(" action=\"{address}\"");
+        FORM_ADDRESSES
+            .iter()
+            .fold(html.to_owned(), |html, address| {
+                html.replace(&attribute(address), &attribute(&self.mark(address)))
+            })
+    }
+
+    /// Returns the ID of this page's request with this content.
+    pub(super) fn request_id(self, content: &[u8]) -> RequestId {
+        repeatable_request_id(&[&self.0.to_be_bytes(), content])
+    }
+}
