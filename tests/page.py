@@ -271,7 +271,7 @@ def lose_the_session(browser: Browser) -> None:
     admin.reload()
     expect(admin.locator("h1")).to_have_text("The new token of olga was created.")
 
-    # Behind a proxy, nobody may read without signing in. This page gets HTTP errors, so it does not report them.
+    # The header makes the node ask for a sign-in. `open_page` is not used, because it would report the expected HTTP 401.
     page = browser.new_page(extra_http_headers={"X-Forwarded-For": "192.0.2.1"})
     page.goto(f"{NODE}/alerts")
     page.get_by_label("Token").fill(token)

@@ -164,8 +164,10 @@ async fn show(
 
     // A what-if page gets no live updates. Its forecast is for one moment, and an update would reset
     // the choices in its form.
-    let address = uri.path_and_query().map(|path| path.as_str());
-    let address = address.filter(|_| !matches!(screen, Screen::WhatIf(_)));
+    let address = match screen {
+        Screen::WhatIf(_) => None,
+        _ => uri.path_and_query().map(|path| path.as_str()),
+    };
     match site.show(&screen).await {
         // A page from the browser's cache would have forms that were sent already.
         Ok(page) => ([(CACHE_CONTROL, "no-store")], Html(page.html(address))).into_response(),

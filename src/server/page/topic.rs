@@ -173,8 +173,7 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
         .unwrap_or(1);
     let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
 
-    // Allow the change for an internal topic too. Its plan warns that consumer groups and
-    // transactions depend on the topic.
+    // Allow the change for an internal topic too. Its plan warns that the topic belongs to Kafka.
     let internal = name.looks_internal();
     let plan = |request| RequestBody::Change(ChangeCommand::preview(request));
     let factor = plan(ChangeRequest::Replicas {

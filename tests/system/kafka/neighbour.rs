@@ -16,6 +16,11 @@ use crate::secure::{PATIENCE, await_status, create_foreign_acl};
 /// Each node reads all topics many times within this.
 const WINDOW: Duration = Duration::from_secs(15);
 
+// Kafka's codes for the resource type, the pattern type and the operation of an ACL.
+const TOPIC: i8 = 2;
+const LITERAL: i8 = 3;
+const DESCRIBE: i8 = 8;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "needs a cluster of its own")]
 async fn hidden_topic_does_not_flood_the_authorizer_log() {
@@ -37,8 +42,7 @@ async fn hidden_topic_does_not_flood_the_authorizer_log() {
     };
 
     create("salaries").await;
-    let (topic, literal, describe) = (2, 3, 8);
-    create_foreign_acl(cluster, topic, "salaries", literal, describe).await;
+    create_foreign_acl(cluster, TOPIC, "salaries", LITERAL, DESCRIBE).await;
     let folder = tempfile::tempdir().unwrap();
     let options = TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"));
     let trio = Trio::start(cluster, folder.path(), options).await.unwrap();

@@ -268,13 +268,17 @@ fn with_joint_plans<'a>(
             Body::Decided(decision) => {
                 let plan = decision.plan.as_ref();
                 let is_joint = plan.is_some_and(|plan| plan.also_failed.contains_key(&broker));
-                joint_plans.extend(decision.plan_digest.filter(|_| is_joint));
+                if is_joint && let Some(digest) = decision.plan_digest {
+                    joint_plans.insert(digest);
+                }
                 is_joint
             }
             Body::Approved { plan, .. } | Body::Rejected { plan, .. } => joint_plans.contains(plan),
             _ => false,
         };
-        found.extend(belongs.then_some(record));
+        if belongs {
+            found.push(record);
+        }
     }
     found
 }
