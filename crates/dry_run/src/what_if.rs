@@ -692,12 +692,7 @@ impl<'a> DryRun<'a> {
             .bytes_in_per_sec
             .get(id, from)
             .unwrap_or_default();
-        let internal = u32::from(
-            self.metadata
-                .topics
-                .get(&id.topic)
-                .is_some_and(|topic| topic.internal),
-        );
+        let internal = u32::from(self.metadata.is_internal(id));
 
         if let Some(load) = loads.get_mut(&from) {
             load.partitions_led = load.partitions_led.saturating_sub(1);

@@ -777,7 +777,6 @@ fn check_client_traffic(
 ) {
     // The nodes measure client traffic only in users' topics. So a plan that moves only partitions
     // of internal topics does not wait for that measurement.
-    let topics = &context.snapshot.metadata.topics;
     let left_to_kafka = plan
         .next_leaders
         .iter()
@@ -788,7 +787,7 @@ fn check_client_traffic(
         .filter(|moved| moved.leader == Some(broker))
         .flat_map(|moved| moved.partitions.iter())
         .chain(left_to_kafka)
-        .any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
+        .any(|id| !context.snapshot.metadata.is_internal(&id));
 
     match context.client_traffic(broker) {
         ClientTraffic::Active(active_partitions) => {

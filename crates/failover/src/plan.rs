@@ -624,6 +624,7 @@ impl<'a> PlanBuilder<'a> {
                     .targets
                     .iter()
                     .map(|target| (target.id, target.unreplicated_records)),
+                self.snapshot,
             ),
             left_in_isr: Vec::new(),
             choices: chosen.choices.clone(),

@@ -6,7 +6,8 @@
 //! the old leader may have written more after its last reading.
 //!
 //! The loss of a silent leader is not counted. It may have taken records for all of its silence, so
-//! a count would be too small by any amount.
+//! a count would be too small by any amount. Nor is a loss in Kafka's internal topics, where no
+//! deleted record was acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -54,6 +55,9 @@ impl LossCount {
             let Some(partition) = snapshot.metadata.partitions.get(&id) else {
                 continue;
             };
+            if snapshot.metadata.is_internal(&id) {
+                continue;
+            }
 
             if let Some(leader) = election.old_leader
                 && *is_silent

@@ -216,7 +216,7 @@ fn choose<'a>(
         }
 
         let records_given_up = lag_of(leader, &candidates)
-            .filter(|lag| *lag > scored.noise_records)
+            .filter(|lag| *lag > scored.noise_records && kind == TopicKind::User)
             .unwrap_or(0);
         let result = ChoiceResult {
             chosen: leader,
@@ -520,9 +520,10 @@ pub fn refused_replica(replicas: &[BrokerId], snapshot: &Snapshot) -> Option<Bro
 /// `changes` is a partition, with the number of records that its new leader lacks, if known.
 pub(super) fn records_at_risk(
     changes: impl Iterator<Item = (PartitionId, Option<u64>)>,
+    snapshot: &Snapshot,
 ) -> Vec<RecordsAtRisk> {
     let mut topics: BTreeMap<_, (Vec<PartitionId>, Option<u64>)> = BTreeMap::new();
-    for (id, unreplicated) in changes {
+    for (id, unreplicated) in changes.filter(|(id, _)| !snapshot.metadata.is_internal(id)) {
         let (ids, records) = topics.entry(id.topic).or_insert((Vec::new(), Some(0)));
         ids.push(id);
         *records = records

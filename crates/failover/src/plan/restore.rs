@@ -77,7 +77,7 @@ pub(super) fn restore(
     let lacking = changes
         .iter()
         .map(|change| (change.id, lag_of_new_leader(change, snapshot)));
-    let records_at_risk = records_at_risk(lacking);
+    let records_at_risk = records_at_risk(lacking, snapshot);
     let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
     Ok(Plan {
         parent: None,

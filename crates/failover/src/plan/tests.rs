@@ -1,6 +1,8 @@
 //! Tests of planning: the steps of a plan, the chosen leaders, and why other replicas are not
 //! eligible.
 
+use std::collections::BTreeSet;
+
 use expect_test::{Expect, expect};
 
 use super::{plan_digest, plan_for};
@@ -523,6 +525,15 @@ fn plan_states_the_records_at_risk() {
             .collect::<Vec<_>>(),
         [None]
     );
+}
+
+#[test]
+fn internal_topics_have_no_records_at_risk() {
+    let plan = plan(&refused("p0..p0 led b1 of 1,2,3 isr 1,2,3 internal\n"));
+    let moved = plan.elections().flat_map(|moved| moved.partitions.iter());
+    let topics: BTreeSet<_> = moved.map(|id| id.topic).collect();
+
+    assert_eq!((topics.len(), plan.records_at_risk.len()), (2, 1));
 }
 
 #[test]

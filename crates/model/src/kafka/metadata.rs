@@ -195,6 +195,14 @@ pub struct PartitionSet(Vec<(TopicId, PartitionRange)>);
 pub struct PartitionRange(pub i32, pub i32);
 
 impl ClusterMetadata {
+    /// Returns whether a partition belongs to one of Kafka's own topics. Only Kafka's coordinators
+    /// write to those, and always with acks=all.
+    pub fn is_internal(&self, id: &PartitionId) -> bool {
+        self.topics
+            .get(&id.topic)
+            .is_some_and(|topic| topic.internal)
+    }
+
     /// Returns these partitions by the names of their topics. A topic that is not known is named by
     /// its ID.
     pub fn named(&self, partitions: impl IntoIterator<Item = PartitionId>) -> NamedPartitions {

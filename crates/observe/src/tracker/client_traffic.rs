@@ -328,12 +328,7 @@ fn led_user_partitions(leader: BrokerId, metadata: &ClusterMetadata) -> BTreeSet
         .partitions
         .iter()
         .filter(|(_, partition)| partition.leader == Some(leader))
-        .filter(|(id, _)| {
-            metadata
-                .topics
-                .get(&id.topic)
-                .is_none_or(|topic| !topic.internal)
-        })
+        .filter(|(id, _)| !metadata.is_internal(id))
         .map(|(id, _)| *id)
         .collect()
 }

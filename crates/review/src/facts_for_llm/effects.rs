@@ -234,7 +234,7 @@ pub(crate) fn about_side_effects(plan: &Plan, snapshot: &Snapshot) -> Vec<String
         }
     }
 
-    if plan.elections().next().is_some() {
+    if !plan.records_at_risk.is_empty() {
         statements.push(records_at_risk(plan));
     }
     let reassigning = &concerned_partitions(plan, snapshot) & &snapshot.reassigning;
