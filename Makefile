@@ -50,7 +50,7 @@ soak: setup ## runs every case on real clusters, the random worlds and all injec
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
 	@LLM=$(LLM) tests/setup/setup.sh demo
-	@echo "Building Tanist. The first build takes about 6 minutes on two cores."
+	@echo "Building Tanist. The first build takes about 10 minutes on two cores."
 	cargo build --locked --workspace
 	$(TARGET)/debug/tanist-lab demo $(if $(filter-out 0,$(KEEP)),--keep) $(if $(filter-out 0,$(SECURE)),--secure) $(if $(LLM),--llm $(LLM))
 

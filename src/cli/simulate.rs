@@ -116,7 +116,8 @@ fn scenario(
             )?;
         }
         (ScenarioOutput::RewriteFile, OutputFormat::Table | OutputFormat::Json) => {
-            std::fs::write(file, &played.text)
+            text_file::check_letters(&text)
+                .and_then(|()| std::fs::write(file, &played.text))
                 .with_context(|| format!("cannot write {}", file.display()))?;
         }
     }

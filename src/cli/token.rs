@@ -45,5 +45,10 @@ fn first_line_of_input() -> io::Result<String> {
     let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut line = Vec::new();
     BufReader::with_capacity(1, input.take(LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
-    Ok(text_file::decode(&line))
+
+    // In UTF-16, the line ends with the first half of its line break.
+    let text = text_file::decode(&line);
+    Ok(text
+        .trim_end_matches(char::REPLACEMENT_CHARACTER)
+        .to_owned())
 }

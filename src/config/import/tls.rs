@@ -135,11 +135,8 @@ impl Import<'_> {
             for entry in std::fs::read_dir(folder)? {
                 let path = entry?.path();
                 if is_hashed(&path) {
-                    blocks.extend(key_files::parse_pem(&text_file::decode(&(self
-                        .sources
-                        .file)(
-                        &path
-                    )?)));
+                    let content = (self.sources.file)(&path)?;
+                    blocks.extend(key_files::parse_pem(&text_file::decode(&content)));
                 }
             }
             Ok(blocks)

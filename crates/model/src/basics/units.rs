@@ -20,12 +20,12 @@ pub fn parse_size(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let small = text.to_lowercase();
     // Those who type `10gb` have not chosen the small b.
-    let has_small_b = text.ends_with('b') && text != small;
-    if has_small_b
-        || ["bit", "bits", "bps"]
-            .iter()
-            .any(|unit| small.ends_with(unit))
-    {
+    let without_small_b = small
+        .strip_suffix('b')
+        .filter(|_| text.ends_with('b') && text != small);
+    let without_bits = ["bit", "bits", "bps"].map(|unit| small.strip_suffix(unit));
+    let mut amounts = without_bits.into_iter().chain([without_small_b]).flatten();
+    if amounts.any(|amount| amount.trim().parse::<ByteSize>().is_ok()) {
         return Err(SizeError::MaybeBits);
     }
 
@@ -103,6 +103,9 @@ mod tests {
     fn bits_are_not_taken_for_bytes() {
         for text in ["400Mb", "400 Mb/s", "1Gib", "400Mbit/s", "400mbps"] {
             assert_eq!(parse_rate(text), Err(SizeError::MaybeBits), "{text}");
+        }
+        for word in ["inhibit", "Web", "3Bob"] {
+            assert_eq!(parse_rate(word), Err(SizeError::NoSize), "{word}");
         }
     }
 

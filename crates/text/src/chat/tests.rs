@@ -658,3 +658,10 @@ fn comparable(command: &str) -> String {
         .trim()
         .to_owned()
 }
+
+#[test]
+fn commas_between_broker_ids_are_no_thousands_separators() {
+    let plain = super::things::without_thousands_separators;
+    assert_eq!(plain("drain brokers 101,102"), "drain brokers 101,102");
+    assert_eq!(plain("keep 101,102 bytes"), "keep 101102 bytes");
+}

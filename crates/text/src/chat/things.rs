@@ -7,6 +7,7 @@ use super::Context;
 use super::memory::Memory;
 use tanist_model::basics::input::TopicName;
 use tanist_model::basics::moment::Day;
+use tanist_model::basics::units::{SizeError, parse_rate};
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::settings::broker::BROKER_SETTINGS;
 use tanist_model::settings::changeable::TANIST_SETTINGS;
@@ -125,7 +126,23 @@ pub(super) fn without_thousands_separators(sentence: &str) -> String {
             word.to_owned()
         }
     };
-    sentence.split_inclusive(' ').map(plain).collect()
+
+    // In "brokers 101,102", the comma separates two IDs.
+    let mut follows_broker_word = false;
+    let mut text = String::new();
+    for word in sentence.split_inclusive(' ') {
+        text += &if follows_broker_word {
+            word.to_owned()
+        } else {
+            plain(word)
+        };
+        let small = word.trim().to_lowercase();
+        follows_broker_word = BROKER_WORDS
+            .iter()
+            .chain(&BROKER_VERBS)
+            .any(|own| *own == small);
+    }
+    text
 }
 
 /// Returns the words of a sentence without the punctuation around them.
@@ -249,10 +266,7 @@ impl Reader<'_> {
 
     /// Keeps a size such as "400Mb" as it was typed, so that the command asks whether it means bits.
     fn bits_or_bytes(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
-        let has_bits = |text: &str| {
-            let unit = text.trim_start_matches(|letter| matches!(letter, '0'..='9' | '.'));
-            unit != text && ["Kb", "Mb", "Gb", "Tb"].contains(&unit.trim_end_matches("/s"))
-        };
+        let has_bits = |text: &str| parse_rate(text) == Err(SizeError::MaybeBits);
         let with_next = self.tokens.get(at + 1).map(|next| format!("{token}{next}"));
         [(1, Some(token.to_owned())), (2, with_next)]
             .into_iter()
