@@ -25,10 +25,11 @@ use super::trio_leader::{Backlog, TrioLeader};
 use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::chunk::ChunkError;
 use tanist_model::audit::record::{AuditRecord, Body, NodeVersion};
 use tanist_model::basics::chain::ChainHead;
-use tanist_model::basics::ids::{Digest, NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{ChangeId, Digest, NodeId, RaftIndex, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::failover::observation::{Fact, Observation, ProbeRequest};
@@ -571,12 +572,34 @@ impl Controller {
         self.effects.push(Effect::StoreRecord(Box::new(committed)));
         if matches!(record.body, Body::Change(_)) {
             self.use_changed_settings();
+            self.read_changed_topics(&record);
         }
 
         self.log_alert(&record);
         self.lead(now, |leader, context| {
             leader.record_committed(context, head, &record)
         })
+    }
+
+    /// Reads the settings of the topics that a change has just altered, so that each node's answers
+    /// show the new values.
+    fn read_changed_topics(&mut self, record: &AuditRecord) {
+        let Body::Change(ChangeRecord::StatusChanged {
+            status: ChangeStatus::Done,
+            ..
+        }) = record.body
+        else {
+            return;
+        };
+
+        let change = record
+            .incident
+            .and_then(|id| self.state.changes.get(&ChangeId(id)));
+        let topics = change.map(|change| change.plan.topics_with_new_settings());
+        if let Some(topics) = topics.filter(|topics| !topics.is_empty()) {
+            self.effects
+                .push(Effect::Probe(ProbeRequest::TopicSettings(topics)));
+        }
     }
 
     /// Writes a log line if the audit record raises or ends an alert. Every node does so, because

@@ -86,6 +86,9 @@ impl<N: Network> Client<N> {
             }),
             ProbeRequest::LeaderEpochEnds { leader, queries } => self
                 .spawn(async move |client| client.probe_leader_epoch_ends(leader, queries).await),
+            ProbeRequest::TopicSettings(topics) => {
+                self.spawn(async move |client| client.probe_changed_topics(topics).await);
+            }
             ProbeRequest::Forwarding(broker) => {
                 self.spawn(async move |client| client.probe_forwarding(broker).await)
             }

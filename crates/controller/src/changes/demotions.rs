@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::effects::start_own_change;
 use super::next_part::{NextPart, elections_max, refused_order};
-use super::promotions::REPEAT_AFTER;
+use super::promotions::{REPEAT_AFTER, is_worked_on};
 use crate::context::cannot_act;
 use crate::failover::decision::DecisionContext;
 use crate::records::batch_version;
@@ -82,6 +82,15 @@ fn demote_for_maintenance(round: &mut DecisionContext<'_, '_>) {
     {
         start_own_change(round.records, now, plan, RequestId(state.head.index.0));
     }
+}
+
+/// Returns whether a change demotes brokers for a maintenance or a restart that has ended.
+pub(super) fn is_work_over(change: &Change, round: &DecisionContext<'_, '_>) -> bool {
+    matches!(
+        &change.plan.request,
+        ChangeRequest::Demote { brokers, end: DemotionEnd::AfterWork }
+            if !brokers.iter().any(|broker| is_worked_on(*broker, round))
+    )
 }
 
 /// Returns the next step of a running demotion.

@@ -50,19 +50,16 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
     let now = snapshot.taken_at;
-    let constraints = &snapshot.constraints;
     let is_over = state
         .demotions
         .get(&broker)
         .and_then(|demotion| demotion.until)
         .is_some_and(|until| now >= until);
 
-    let is_worked_on = constraints.maintenance.contains(&broker)
-        || state
-            .restart
-            .as_ref()
-            .is_some_and(|restart| restart.works_on(broker));
-    if !is_over || is_worked_on || round.health.of(broker).contact != Contact::Reachable {
+    if !is_over
+        || is_worked_on(broker, round)
+        || round.health.of(broker).contact != Contact::Reachable
+    {
         return false;
     }
 
@@ -79,6 +76,13 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
             .values()
             .any(|change| is_recent_attempt(change, broker, now))
         && is_in_sync(broker, &snapshot.metadata)
+}
+
+/// Returns whether a broker is in maintenance, or a rolling restart has come to it.
+pub(super) fn is_worked_on(broker: BrokerId, round: &DecisionContext<'_, '_>) -> bool {
+    let restart = round.step.state.restart.as_ref();
+    round.snapshot.constraints.maintenance.contains(&broker)
+        || restart.is_some_and(|restart| restart.works_on(broker))
 }
 
 /// Returns whether a change is a promotion of this broker that is still open, or has recently ended

@@ -68,7 +68,7 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeI
         let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
             continue;
         };
-        if snapshot.taken_at >= expires_at {
+        if snapshot.taken_at >= expires_at || demotions::is_work_over(change, round) {
             round.records.write_status(*id, ChangeStatus::Expired);
         } else {
             review_first_step(round, *id, change);

@@ -212,6 +212,7 @@ impl State {
 
         let plan = Arc::clone(&change.plan);
         let by = change.by.clone();
+        let reason = change.reason.clone();
         let is_done = change.status == ChangeStatus::Done;
         match &plan.request {
             ChangeRequest::Demote { brokers, end } => {
@@ -223,6 +224,7 @@ impl State {
                 let until_wall_ms = lasts.map(|lasts| record.wall_ms.saturating_add(millis(lasts)));
                 let demotion = Demotion {
                     by,
+                    reason,
                     until: lasts.map(|lasts| record.at.plus(lasts)),
                     until_wall_ms,
                 };

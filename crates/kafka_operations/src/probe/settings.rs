@@ -10,6 +10,7 @@ use super::error_of;
 use crate::timing::BROKERS_PER_QUERY;
 use crate::{Client, Network, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::kafka::metadata::{ClusterMetadata, has_same_brokers};
 
@@ -45,6 +46,25 @@ impl<N: Network> Client<N> {
         });
     }
 
+    /// Reads the settings of topics that have just changed, once the brokers have had time to apply
+    /// that. The next regular reading can be half a minute away.
+    pub(super) async fn probe_changed_topics(self: Arc<Self>, topics: BTreeSet<TopicId>) {
+        self.wait_for_next(self.network.now(), self.intervals.metadata)
+            .await;
+        if let Some(broker) = self.broker_for_settings(0, self.network.now()) {
+            self.read_topic_settings(broker, topics).await;
+        }
+    }
+
+    /// Prefers a broker that responds and has recent metadata. A broker that lags in the metadata
+    /// log would return old settings.
+    fn broker_for_settings(&self, turn: usize, now: Timestamp) -> Option<BrokerId> {
+        let brokers = self.known.candidate_brokers(turn, &BTreeSet::new());
+        brokers
+            .into_iter()
+            .min_by_key(|id| (!self.known.responds(*id), self.known.lags(*id, now)))
+    }
+
     /// Regularly reads the reassignments in progress and the settings of topics. Settings that are
     /// missing are read again soon. The reassignments are also read as soon as the replicas of a
     /// partition change.
@@ -65,13 +85,7 @@ impl<N: Network> Client<N> {
         for offset in 1..=usize::MAX {
             let began = self.network.now();
             if let Some(metadata) = self.known.metadata()
-                && let Some(broker) = self
-                    .known
-                    .candidate_brokers(offset, &BTreeSet::new())
-                    .into_iter()
-                    // Prefer a broker that responds and has recent metadata. A broker that lags in
-                    // the metadata log would return old settings.
-                    .min_by_key(|id| (!self.known.responds(*id), self.known.lags(*id, began)))
+                && let Some(broker) = self.broker_for_settings(offset, began)
                 && self.known.takeover_remaining(began).is_zero()
             {
                 let is_list_due = began >= list_due_at;

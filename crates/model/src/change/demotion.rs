@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{Actor, BrokerId, PartitionId};
+use crate::basics::input::Reason;
 use crate::basics::time::{LogTime, Millis};
 
 /// The brokers that are demoted, each with the details of its demotion.
@@ -15,10 +16,12 @@ pub type Demotions = BTreeMap<BrokerId, Demotion>;
 /// The replicas of partitions, the preferred leader first.
 pub type ReplicaOrders = BTreeMap<PartitionId, Vec<BrokerId>>;
 
-/// Who has demoted a broker, and until when.
+/// Who has demoted a broker, why, and until when.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Demotion {
     pub by: Actor,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
     /// When the demotion ends. From then on, Tanist promotes the broker as soon as it is in sync
     /// and no planned work goes on. With `None`, a person has to promote it.
     pub until: Option<LogTime>,

@@ -32,6 +32,19 @@ pub struct ChangePlan {
 }
 
 impl ChangePlan {
+    /// Returns the topics that have other settings afterwards. A throttle, which the change removes
+    /// again, does not count.
+    pub fn topics_with_new_settings(&self) -> BTreeSet<TopicId> {
+        let lasting = self.steps.iter().filter_map(|step| match step {
+            ChangeStep::ChangeSettings { settings } if self.finally.is_none() => Some(settings),
+            _ => None,
+        });
+        lasting
+            .flatten()
+            .filter_map(|setting| setting.owner.topic())
+            .collect()
+    }
+
     /// Returns how many partitions get other replicas or leaders. Those that get both count twice.
     /// The partitions of a recovery are not counted, because a recovery never waits for other
     /// changes.

@@ -224,6 +224,8 @@ pub enum ProbeRequest {
     /// Checks whether this broker can forward a request to the active controller. If it cannot,
     /// nothing is reported.
     Forwarding(BrokerId),
+    /// The settings of topics that a change has just altered.
+    TopicSettings(BTreeSet<TopicId>),
     Ping(BrokerId),
 }
 

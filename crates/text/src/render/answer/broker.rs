@@ -101,9 +101,13 @@ fn verdict(broker: &BrokerView, view: &StatusView) -> (Option<Urgency>, String) 
     match view.incidents.iter().find(|open| open.broker == id) {
         Some(open) if open.failback.is_some() => (
             None,
-            format!("{id} is back, and will lead its partitions again."),
+            format!("{id} is back, but does not lead all its partitions yet."),
         ),
         Some(_) => (None, format!("{id} has an open incident.")),
+        None if responses_against_failures(broker, view).is_eq() => (
+            Some(Urgency::Unknown),
+            format!("Tanist cannot confirm that {id} works. It {leads}."),
+        ),
         None => (Some(Urgency::Fine), format!("{id} works, and {leads}.")),
     }
 }
@@ -119,7 +123,7 @@ mod tests {
     use tanist_model::basics::time::LogTime;
     use tanist_model::change::demotion::Demotion;
     use tanist_model::failover::maintenance::Maintenance;
-    use tanist_model::failover::observation::Reachability;
+    use tanist_model::failover::observation::{ProbeError, Reachability};
     use tanist_model::failover::snapshot::MissingData;
     use tanist_model::settings::mode::Mode;
 
@@ -159,7 +163,7 @@ mod tests {
 
     #[test]
     fn page_of_a_broker_knows_each_state() {
-        use Reachability::{Reachable, Refused};
+        use Reachability::{Reachable, Refused, Unknown};
         let olga = Person("olga".to_owned());
         let working = |led| broker(led, [Reachable; 3]);
 
@@ -181,6 +185,7 @@ mod tests {
         };
         let demotion = Demotion {
             by: olga.into(),
+            reason: "slow disk".parse().ok(),
             until: None,
             until_wall_ms: None,
         };
@@ -195,6 +200,10 @@ mod tests {
                 &broker(2, [Refused, Reachable, Reachable]),
                 without_majority,
             ),
+            shown(
+                &broker(2, [Unknown(ProbeError::Denied); 3]),
+                StatusView::empty(),
+            ),
             shown(&working(2), in_maintenance),
             shown(&working(0), demoted),
         ];
@@ -204,10 +213,11 @@ mod tests {
               happened: b1 does not respond, and n1 cannot act. No incident is open.
               to do: Check b1.
               to do: Tanist cannot act: it has no trio leader, because two of its three nodes must reach each other. Start the nodes that are down and check the network between them. If nodes have lost their data, see "Lost disks" in docs/guides/backups.md.
+            Some(Unknown): Tanist cannot confirm that b1 works. It leads 2 partitions.
             Some(AtRisk): b1 is in maintenance, but still leads 2 partitions.
               happened: b1 is in maintenance until 1970-01-01 01:00 UTC (olga: "new disks"). To end it earlier: tanist maintenance end --broker b1
               to do: b1 still leads 2 partitions, because Tanist only observes
             None: b1 is failed over.
-              happened: b1 was failed over by olga. To give its leadership back: tanist failback b1"#]].assert_eq(&pages.join("\n"));
+              happened: b1 was failed over by olga ("slow disk"). To give its leadership back: tanist failback b1"#]].assert_eq(&pages.join("\n"));
     }
 }

@@ -69,9 +69,12 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
             actions::command(format!("tanist failover {broker}"))
         ),
     };
+    let reason = demotion.reason.as_ref();
+    let reason = reason.map(|reason| format!(" (\"{}\")", escape(&reason.to_string())));
     Some(text!(
-        "{broker} was failed over by {}{}. {}",
+        "{broker} was failed over by {}{}{}. {}",
         escape(demotion.by.name()),
+        reason.unwrap_or_default(),
         leads,
         end
     ))
