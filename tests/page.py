@@ -71,6 +71,8 @@ def watch_a_failover(browser: Browser) -> None:
     expect(page.locator("#answers")).to_contain_text(re.compile(r"from b2.*acks=all: none.*Writes stopped for \d"))
     page.get_by_role("link", name="Report").click()
     expect(page.locator("body")).to_contain_text("## Failover")
+    if "no incident inc-999" not in page.request.get(f"{NODE}/incidents/inc-999").text():
+        problems.append("the page of an unknown incident does not say that it is unknown")
     page.close()
 
 
@@ -188,6 +190,14 @@ def search_the_audit_log(browser: Browser) -> None:
     rows = Path(download.value.path()).read_text()
     if '"opened"' not in rows or '"initialized"' in rows:
         problems.append("the CSV file does not match the search for b2")
+    day, time = re.search(r'(\d{4}-\d\d-\d\d)T([\d:]{8})[^\n]*"opened"', rows).groups()
+    for on, finds in [("2020-01-01", False), (day, True)]:
+        page.get_by_label("Day (UTC)").fill(on)
+        page.get_by_label("From (UTC)").fill(f"{time} UTC")
+        page.get_by_label("Until (UTC)").fill("23:59:59")
+        page.keyboard.press("Enter")
+        expect(page.locator("h1")).to_have_text("This is what Tanist recorded about b2." if finds else "There are no such records.")
+    page.get_by_label("Day (UTC)").fill("")
     page.get_by_label("From (UTC)").fill("soon")
     page.keyboard.press("Enter")
     expect(page.locator("h1")).to_have_text(re.compile('"soon" is not a time'))
@@ -202,6 +212,17 @@ def ask_in_the_chat(browser: Browser) -> None:
     page.get_by_label("Question or request").fill("can I restart broker 1?")
     page.keyboard.press("Enter")
     expect(page.locator("#talk .answer")).to_have_count(2)
+
+    # The forms return to the address of the answer. Each load of it must count as a new page, also after a live update.
+    for reason in ("once", "twice"):
+        page.get_by_role("button", name="Pause", exact=True).click()
+        page.locator("#pause").get_by_role("textbox").fill(reason)
+        page.keyboard.press("Enter")
+        expect(page.locator(".trio")).to_contain_text("paused")
+        clock = page.locator(".trio time")
+        expect(clock).not_to_have_text(clock.inner_text())
+        page.locator("#top").get_by_role("button", name="Resume").click()
+        expect(page.locator(".trio")).to_contain_text("auto")
     page.close()
 
 
@@ -286,6 +307,11 @@ def lose_the_session(browser: Browser) -> None:
     page.keyboard.press("Enter")
     expect(page.locator("h1")).to_have_text("Tanist did nothing.")
     expect(page.get_by_role("link", name="Sign in again")).to_have_attribute("href", "/sign-in?next=%2Falerts")
+
+    # On the node's own machine, the same browser may still read.
+    page.set_extra_http_headers({})
+    page.goto(f"{NODE}/alerts")
+    expect(page.locator("#top").get_by_role("link", name="Your session has ended")).to_be_visible()
     page.close()
     admin.close()
 
@@ -311,7 +337,7 @@ def decide_about_one_plan(browser: Browser) -> None:
 
     incident = open_page(browser, f"{NODE}/brokers/b4", 390)
     incident.locator("#answers").get_by_role("link", name="Open inc-").click()
-    expect(incident.locator("h1")).to_contain_text("b4, and Tanist's plan needs approval")
+    expect(incident.locator("h1")).to_contain_text("b4, and Tanist asked for an approval")
     check_and_save(incident, "joint-incident", 390, "light")
     page.locator("form", has_text="Reject the failover of b1 and b4").get_by_role("textbox").fill("not now")
     page.keyboard.press("Enter")

@@ -35,6 +35,8 @@ const SESSIONS_PER_PERSON_MAX: usize = 16;
 pub struct Visitor {
     pub person: Person,
     pub role: UserRole,
+    /// Whether an anonymous reader's browser has sent the cookie of a session that has ended.
+    pub was_signed_in: bool,
     login: Option<Login>,
     refusals: RefusalCounter,
 }
@@ -52,6 +54,7 @@ impl Visitor {
         Self {
             person,
             role,
+            was_signed_in: false,
             login: None,
             refusals: RefusalCounter::default(),
         }
@@ -263,8 +266,12 @@ impl Access {
             headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for");
         let may_read = self.local.role != UserRole::Excluded;
         let here = || {
+            let reader = Visitor {
+                was_signed_in: session_cookie(headers).is_some(),
+                ..self.local.clone()
+            };
             (may_read && is_local && !is_forwarded && is_this_machine(host))
-                .then(|| (self.local.clone(), LoginKind::Anonymous))
+                .then_some((reader, LoginKind::Anonymous))
         };
         with_certificate.or_else(here).ok_or(Denied::Anonymous)
     }

@@ -363,13 +363,13 @@ fn undo(
         return html! {};
     };
     let request = ChangeRequest::Undo { change };
-    let is_followed_by = |opposite: &ChangeRequest| {
-        let mut later = all.iter().take_while(|other| other.id != summary.id);
-        later.any(|other| {
-            let is_carried_out = matches!(other.status, ChangeStatus::Running | ChangeStatus::Done);
-            is_carried_out && other.request == *opposite
-        })
+    let later = || {
+        let newer = all.iter().take_while(|other| other.id != summary.id);
+        newer
+            .filter(|other| matches!(other.status, ChangeStatus::Running | ChangeStatus::Done))
+            .map(|other| &other.request)
     };
+    let is_followed_by = |opposite: &ChangeRequest| later().any(|other| other == opposite);
     let is_demoted = |broker| status.demotions.contains_key(broker);
 
     let still_holds = match &summary.request {
@@ -384,7 +384,7 @@ fn undo(
         ChangeRequest::Drain { broker } => {
             !is_followed_by(&ChangeRequest::Return { broker: *broker })
         }
-        _ => true,
+        own => !later().any(|other| sets_the_same(own, other)),
     };
     html! {
         @if summary.status.is_final() && summary.has_had_effect() && still_holds
@@ -393,6 +393,31 @@ fn undo(
             @let preview = RequestBody::Change(ChangeCommand::preview(request.clone()));
             (parts::button(visitor, &preview, "Undo", false))
         }
+    }
+}
+
+/// Returns whether two requests set the same value, so that the later one overwrites the other.
+fn sets_the_same(one: &ChangeRequest, other: &ChangeRequest) -> bool {
+    use ChangeRequest::{BrokerSetting, Replicas, Setting};
+    match (one, other) {
+        (Replicas { topic, .. }, Replicas { topic: same, .. }) => topic == same,
+        (
+            Setting { topic, name, .. },
+            Setting {
+                topic: owner,
+                name: same,
+                ..
+            },
+        ) => (topic, name) == (owner, same),
+        (
+            BrokerSetting { broker, name, .. },
+            BrokerSetting {
+                broker: owner,
+                name: same,
+                ..
+            },
+        ) => (broker, name) == (owner, same),
+        _ => false,
     }
 }
 

@@ -202,7 +202,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
                     dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } }
                 }
                 @for plan in &data.waiting_plans {
-                    dd {
+                    dd id={ "decide-" (plan.digest.short()) } {
                         a href={ "/changes#plan-" (plan.digest.short()) } { "Show the plan" } " "
                         (decisions::forms(visitor, plan))
                     }

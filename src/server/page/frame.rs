@@ -210,6 +210,9 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
             }
             (trio(status))
             (pause(status, &site.visitor))
+            @if site.visitor.was_signed_in {
+                a.button href="/sign-in" { "Your session has ended" }
+            }
         }
     }
 }

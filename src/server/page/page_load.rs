@@ -3,7 +3,6 @@
 
 use axum::http::Uri;
 
-use super::site::parameter;
 use crate::command_language::respondent::{repeatable_request_id, request_id};
 use tanist_model::basics::ids::RequestId;
 
@@ -21,8 +20,12 @@ impl PageLoad {
     }
 
     /// Returns the page that has sent a request to this address, or a new one if it names none.
+    ///
+    /// The last number counts. The address of a chat's answer has that of the page before it.
     pub(super) fn at(uri: &Uri) -> Self {
-        let number = parameter(uri, "load").and_then(|text| text.parse().ok());
+        let parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+        let last = parameters.filter(|(name, _)| name == "load").last();
+        let number = last.and_then(|(_, text)| text.parse().ok());
         number.map_or_else(Self::new, Self)
     }
 
@@ -46,5 +49,16 @@ impl PageLoad {
     /// Returns the ID of this page's request with this content.
     pub(super) fn request_id(self, content: &[u8]) -> RequestId {
         repeatable_request_id(&[&self.0.to_be_bytes(), content])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_at_the_address_of_an_answer_has_its_own_number() {
+        let address = PageLoad(2).mark(&PageLoad(1).mark("/chat"));
+        assert_eq!(PageLoad::at(&address.parse().unwrap()), PageLoad(2));
     }
 }

@@ -160,10 +160,11 @@ impl Site {
         body: RequestBody,
         id: Option<RequestId>,
     ) -> OperatorResponse {
-        let id = id.unwrap_or_else(|| match self.sender {
-            Some(page) if !body.only_reads() => page.request_id(parts::json(&body).as_bytes()),
-            _ => request_id(),
-        });
+        let id = match id {
+            Some(id) => id,
+            None if body.only_reads() => request_id(),
+            None => self.request_id(parts::json(&body).as_bytes()),
+        };
         match self.visitor.request(id, body) {
             Ok(request) => (self.answer)(request).await,
             Err(refusal) => OperatorResponse::Refused(refusal),

@@ -152,7 +152,6 @@ fn facts(size: Option<&TopicSize>, view: &PartitionsView) -> Markup {
                     @if let Some(topic) = size {
                         dt { "Size, with all replicas" } dd { (render::bytes(topic.bytes)) }
                         dt { "Arrives" } dd { (render::bytes(topic.bytes_in_per_s)) "/s" }
-                        dt { "Kept for" } dd { (render::kept_for(topic)) }
                     }
                     @for setting in &view.settings {
                         dt { code { (setting.name) } } dd { (render::effective_value(setting)) }
