@@ -85,15 +85,15 @@ mod tests {
         assert_eq!(
             explain("p0..p1 led b1 of 1,2 isr 1,2\np2..p8 led b1 of 2,1 isr 1,2").as_deref(),
             Some(
-                "b1 leads 9 partitions, and the mean is 3. For 7 of them, b2 should lead: they \
-                 return to it when it has been healthy for a while."
+                "b1 leads 9 partitions, and the mean is 3. For 7 of them, b2 should lead. By \
+                 default, Kafka returns them to it."
             )
         );
         assert_eq!(
             explain("p0..p2 led b2 of 1,2 isr 1,2\np3..p8 led b3 of 3,1 isr 1,3").as_deref(),
             Some(
                 "b1 leads 0 partitions, and the mean is 3. 3 others belong to it, and b2 leads \
-                 them: they return to it when it has been healthy for a while."
+                 them. By default, Kafka returns them once it is in sync."
             )
         );
     }

@@ -102,6 +102,10 @@ impl Monitor {
             failures,
             more_failures,
             metadata_age: now.since(current.confirmed_at),
+            lacks_min_isr: metadata
+                .topics
+                .values()
+                .any(|topic| topic.min_isr.is_none()),
             unavailable_probes: self
                 .readings
                 .unavailable_probes()

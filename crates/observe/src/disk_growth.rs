@@ -257,6 +257,13 @@ mod tests {
     }
 
     #[test]
+    fn retention_of_zero_is_no_compaction() {
+        let settings = |name: &str, value: &str| BTreeMap::from([(name.into(), value.into())]);
+        assert!(!is_compacted(&settings(RETENTION_MS, "0")));
+        assert!(is_compacted(&settings(CLEANUP_POLICY, "compact")));
+    }
+
+    #[test]
     fn disk_fills_until_all_replicas_stop_growing() {
         check(1000, &[], None);
         check(1000, &[(10, None)], Some(100));

@@ -230,7 +230,7 @@ async fn healthy_cluster_passes_also_with_hidden_broker_settings() {
     for quirk in [Quirk::None, Quirk::HidesBrokerSettings] {
         let (report, status) = doctor(quirk, Mode::Auto).await;
         let promises = [
-            "Tanist is ready",
+            "Tanist is set up",
             "move leadership yes",
             "out of the ISR yes",
         ];
@@ -247,7 +247,7 @@ async fn one_broker_behind_all_addresses_is_named() {
         "b3 tells clients",
         "but b1 responds there",
     ];
-    check_report(&report, &present, &["b1 tells clients", "Tanist is ready"]);
+    check_report(&report, &present, &["b1 tells clients", "Tanist is set up"]);
     assert_eq!(status, ExitStatus::No);
 }
 
@@ -287,7 +287,7 @@ async fn service_that_refuses_a_needed_request_can_only_be_watched() {
                 &report,
                 &["move leadership no", "Tanist can only watch it"],
                 &[
-                    "Tanist is ready",
+                    "Tanist is set up",
                     "only elects new leaders",
                     "What would help",
                 ],

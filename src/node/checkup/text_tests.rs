@@ -70,7 +70,7 @@ fn doctor_says_first_whether_tanist_is_ready() {
     let missing = [Ability::ReadTopicSettings, Ability::CreateTopics]
         .map(|ability| (ability, Access::MissingPermission));
     expect![[r#"
-        Tanist is ready to move leadership (act.mode is "auto" on the running node).
+        Tanist is set up to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
         Three Tanist nodes cost an average broker about 2 % of a core while the cluster is idle, and 4 % if all
@@ -167,7 +167,7 @@ fn first_part(exceptions: &[(Ability, Access)]) -> String {
 fn doctor_says_what_happens_if_a_failover_is_refused() {
     let refused = Access::Refused("Duplicate partition.".to_owned());
     expect![[r#"
-        Tanist is ready to move leadership (act.mode is "auto" on the running node).
+        Tanist is set up to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
         Three Tanist nodes cost an average broker about 2 % of a core while the cluster is idle, and 4 % if all

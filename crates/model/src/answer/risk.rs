@@ -35,6 +35,9 @@ pub struct RisksView {
     /// How long ago the metadata was last known to be right.
     #[serde(with = "Millis", rename = "metadata_age_ms")]
     pub metadata_age: Duration,
+    /// Whether the `min.insync.replicas` of a topic is not known. Then `failures` can lack some.
+    #[serde(default)]
+    pub lacks_min_isr: bool,
     /// Data that this node cannot read. It may hide risks.
     pub unavailable_probes: BTreeSet<UnavailableProbe>,
 }

@@ -171,10 +171,13 @@ impl Inaction {
     /// Returns whether a failback waits for a problem to end, and not only for the broker to stay
     /// healthy long enough.
     pub fn is_obstacle_to_failback(&self) -> bool {
-        matches!(
-            self,
-            Self::NoPlan(NoPlan::NotReadyToRestore(..) | NoPlan::Slow)
-        )
+        match self {
+            Self::Held(objections) => objections.contains(&Objection::Paused),
+            other => matches!(
+                other,
+                Self::NoPlan(NoPlan::NotReadyToRestore(..) | NoPlan::Slow)
+            ),
+        }
     }
 
     /// Returns the followers because of which the guard holds an election back. Returns `None` if

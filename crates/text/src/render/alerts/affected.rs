@@ -123,7 +123,8 @@ pub(super) fn partition_details(
 
     if !partitions.under_min_isr.is_empty() {
         details.push(
-            "More replicas must catch up with their leaders before writes with acks=all work again.".into(),
+            "Writes with acks=all need a leader that works, and enough followers that keep up."
+                .into(),
         );
     }
 

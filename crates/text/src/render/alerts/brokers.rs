@@ -163,15 +163,15 @@ pub fn new_connections_fail(
         *error == ProbeError::AuthenticationFailed(AuthenticationFailure::CertificateExpired)
     };
     let next_step = if brokers.values().any(has_expired) {
-        "The certificates of the brokers have expired. Renew them now."
+        "A broker's certificate has expired or is not valid yet. Renew it, or correct the clocks."
     } else {
         "The log of the broker says why. Check whether its certificate has expired, whether it \
          has too many open files, and its settings max.connections and max.connections.per.ip. \
          If a proxy is in front of it, check that proxy's target."
     };
 
-    let consequence = "Open connections still work, so clients fail only when they connect \
-        again. Until this is fixed, restart neither brokers nor clients.";
+    let consequence = "Open connections still work. Unless only Tanist is refused, clients fail \
+        when they connect again. Until this is fixed, restart neither brokers nor clients.";
     let details = [consequence, next_step]
         .map(str::to_owned)
         .into_iter()

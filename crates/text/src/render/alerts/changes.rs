@@ -180,7 +180,7 @@ pub fn broken_rule(incident: IncidentId, broker: BrokerId, review: &Review) -> A
         .map(Text::from)
         .collect();
     details.push(text!(
-        "The leadership returns when {broker} is healthy. To \
+        "The new leaders stay until the failback of {broker}. To \
          keep a broker from ever taking over, use the setting score.promotion."
     ));
     details.push(text!("Details: {}", actions::why(incident)));

@@ -176,8 +176,10 @@ pub fn no_replica_to_spare(
     by_setting: &TopicCounts,
     metadata: &ClusterMetadata,
 ) -> AlertText {
-    let mut details =
-        vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
+    let mut details = vec![
+        "When a broker with an in-sync replica fails or restarts, acks=all writes are refused."
+            .into(),
+    ];
     if !out_of_sync.is_empty() {
         let problem = Some(PartitionProblem::AtMinIsr);
         details.push(text!(
@@ -285,9 +287,9 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, metadata: &ClusterMetadata) -> Alert
     }
 
     details.push(match mode {
-        Mode::Auto => text!("Tanist adds them again as soon as {broker} is healthy."),
+        Mode::Auto => text!("Unless it is paused, Tanist tries to add them again when {broker} is healthy."),
         Mode::Approve => text!(
-            "As soon as {broker} is healthy, Tanist asks for your approval to add them again."
+            "Unless it is paused or was refused, Tanist asks to add them again when {broker} is healthy."
         ),
         Mode::Observe => "In mode observe, Tanist does not add them again.".into(),
     });
@@ -349,7 +351,8 @@ pub fn lost_records(
         .unzip();
     if !old.is_empty() {
         details.push(text!(
-            "{} became leader without being in sync (an unclean election).",
+            "{} became leader without these records: in an unclean election, or because its disk \
+             had lost them.",
             join_and(&new)
         ));
         let mut stopped = old;

@@ -13,6 +13,10 @@ use crate::render::formatting::{duration_text, join_and};
 use crate::render::kafka::probe_errors::probe_subject;
 use crate::{Text, actions, text};
 
+/// What happens to a failed leader while Tanist cannot act.
+const KAFKA_ALONE: &str =
+    "Kafka alone replaces only leaders whose heartbeats stop, by default after about 10 s.";
+
 /// Warns that Kafka's controller does not respond to the requests that brokers forward to it.
 /// Tanist talks only to brokers, so it cannot tell whether Kafka has an active controller.
 pub fn controller_unreachable() -> AlertText {
@@ -65,10 +69,10 @@ pub fn nothing_recorded(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the Tanist node {node} cannot record anything"),
         vec![
-"Unless another node has taken over, Tanist cannot act. Kafka then replaces failed leaders \
- itself, after about 10 s.".into(),
-text!("Check the disk of {node}, and start the Tanist nodes that are down."),
-],
+            "Unless another node has taken over, Tanist cannot act.".into(),
+            KAFKA_ALONE.into(),
+            text!("Check the disk of {node}, and start the Tanist nodes that are down."),
+        ],
     )
 }
 
@@ -77,9 +81,8 @@ pub fn nodes_abstain() -> AlertText {
     AlertText::new(
         "too few Tanist nodes vote, so Tanist cannot fail over".to_owned(),
         vec![
-            "A node does not vote while it is overloaded or cannot reach most brokers. Kafka \
-             replaces failed leaders itself meanwhile, after about 10 s."
-                .into(),
+            "A node does not vote while it is overloaded or cannot reach most brokers.".into(),
+            KAFKA_ALONE.into(),
             text!(
                 "Check the CPU time, the disks and the network of the nodes. `{}` shows each of them.",
                 actions::status()
@@ -93,9 +96,8 @@ pub fn slow_commits() -> AlertText {
     AlertText::new(
         "a plan has expired, because the Tanist nodes stored it too slowly".to_owned(),
         vec![
-            "While they are this slow, a failover can be late or fail. Kafka then replaces failed \
-             leaders itself, after about 10 s."
-                .into(),
+            "While they are this slow, a failover can be late or fail.".into(),
+            KAFKA_ALONE.into(),
             text!(
                 "Check the disks of the Tanist nodes, and the network between them. Two nodes \
                  should store an audit record within {}.",
@@ -114,9 +116,8 @@ pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
             join_and(reachable)
         ),
         vec![
-            "If they do not reach each other either, Tanist cannot act. Kafka then replaces \
-             failed leaders itself, after about 10 s."
-                .into(),
+            "If they do not reach each other either, Tanist cannot act.".into(),
+            KAFKA_ALONE.into(),
             "Start the Tanist nodes that are down, and check the network between them.".into(),
         ],
     )

@@ -116,9 +116,9 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
             "Tanist leaves failovers to Kafka, because its user lacks Alter on the cluster"
         }
         (Mode::Approve, Some(Access::Allowed)) => {
-            "Tanist is ready, but waits for a person's approval before each failover"
+            "Tanist is set up to move leadership after a person's approval"
         }
-        (Mode::Auto, Some(Access::Allowed)) => "Tanist is ready to move leadership",
+        (Mode::Auto, Some(Access::Allowed)) => "Tanist is set up to move leadership",
         (Mode::Approve | Mode::Auto, _) => {
             "It is not known whether Tanist can move leadership on this cluster"
         }

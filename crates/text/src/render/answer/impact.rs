@@ -312,15 +312,14 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
     let why: Text = if led < mean && lent > 0 {
         let lead = if led_by.len() == 1 { "leads" } else { "lead" };
         text!(
-            "{lent} others belong to it, and {} {lead} them: they return to it when it has been \
-             healthy for a while.",
+            "{lent} others belong to it, and {} {lead} them. By default, Kafka returns them \
+             once it is in sync.",
             join_and(led_by.keys())
         )
     } else if mean < led && led.saturating_sub(borrowed) <= mean + mean / 4 + 1 {
         let it = if leads_for.len() == 1 { "it" } else { "them" };
         text!(
-            "For {borrowed} of them, {} should lead: they return to {it} when it has been \
-             healthy for a while.",
+            "For {borrowed} of them, {} should lead. By default, Kafka returns them to {it}.",
             join_and(leads_for.keys())
         )
     } else {

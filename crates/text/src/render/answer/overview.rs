@@ -14,6 +14,7 @@ use tanist_model::operator::notification::{LOST_RECORDS, Notification};
 
 use super::impact::{impact_advice, impact_headline, impacts_reason};
 use crate::render::alerts::AlertText;
+use crate::render::change::demotions::demotion_text;
 use crate::render::change::restart::open_restart;
 use crate::render::change::status::open_change;
 use crate::render::formatting::{
@@ -113,12 +114,18 @@ pub fn overview(
     let work = waiting
         .map(open_change)
         .chain(open_restart(view.restart.as_ref()));
+    let leaders = view
+        .brokers
+        .iter()
+        .filter(|broker| broker.partitions_led > 0);
+    let still_leading = leaders.filter_map(|broker| demotion_text(view, broker.id));
     let mut to_do: Vec<Text> = Vec::new();
     let hindrances = super::status::hindrances(view, str::to_owned).into_iter();
 
     for line in hindrances
         .chain(advice)
         .chain(steps)
+        .chain(still_leading)
         .chain(work)
         .chain(view.problems.iter().map(Text::from))
     {
@@ -184,8 +191,8 @@ fn verdict(
     }
 
     if let Some(others) = super::status::cut_off_from(view) {
-        let more = "They still replace failed brokers if they reach each other, and otherwise only \
-                    Kafka does.";
+        let more = "They carry on without it if they reach each other. Otherwise, only Kafka \
+                    replaces failed brokers.";
         return (
             Urgency::Unknown,
             format!("{} cannot reach {others}.", view.node),
@@ -414,6 +421,14 @@ fn what_tanist_did(incident: &IncidentView) -> Text {
         (Some(IncidentState::InFlight(_)), None) => {
             "Tanist is moving the leadership to other brokers.".into()
         }
+        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), Some(failback))
+            if failback.remaining.is_zero() =>
+        {
+            text!(
+                "Tanist does not return the leadership to {broker} yet: {}.",
+                sentences::inaction(why, &TopicNames::default())
+            )
+        }
         (_, Some(failback)) if *kind == FindingKind::SlowFollower => text!(
             "Tanist returns to the old leaders and replica orders {}.",
             super::status::failback_time(failback)
@@ -439,9 +454,7 @@ fn what_tanist_did(incident: &IncidentView) -> Text {
                 NoPlan::NothingAffected | NoPlan::LeftInIsr(_),
             ))),
             None,
-        ) if *kind != FindingKind::SlowFollower => {
-            "It leads no partitions now, so Tanist has nothing to move.".into()
-        }
+        ) if *kind != FindingKind::SlowFollower => "Nothing is left for Tanist to move.".into(),
         (Some(IncidentState::NoAction(why)), None) => {
             text!(
                 "Nothing: {}.",

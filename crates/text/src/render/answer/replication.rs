@@ -135,6 +135,10 @@ pub(crate) fn partitions(view: &PartitionsView, style: Style) -> Text {
     let mut text = age_warning(view.metadata_age, view.partitions_age, style);
     if let (Some(problem), []) = (view.problem, view.partitions.as_slice()) {
         text.push(&wrap(absence(problem), style));
+        // A partition counts only under its worst problem.
+        if view.counts.offline > 0 || view.counts.under_min_isr > 0 {
+            text.push(&wrap(&partitions_summary(&view.counts), style));
+        }
         return text;
     }
 
@@ -249,8 +253,10 @@ fn partitions_summary(counts: &PartitionCounts) -> String {
 fn absence(problem: PartitionProblem) -> &'static str {
     match problem {
         PartitionProblem::Offline => "every partition has a leader",
-        PartitionProblem::UnderMinIsr => "no partition refuses acks=all writes",
-        PartitionProblem::AtMinIsr => "every partition has an in-sync replica to spare",
+        PartitionProblem::UnderMinIsr => {
+            "no partition with a leader is known to be below min.insync.replicas"
+        }
+        PartitionProblem::AtMinIsr => "no partition is known to be exactly at min.insync.replicas",
         PartitionProblem::UnderReplicated => "all replicas are in sync",
         PartitionProblem::Lagging => "no replica lags",
     }

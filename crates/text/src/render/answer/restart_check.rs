@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tanist_model::answer::impact::Impact;
 use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::metadata::NamedPartitions;
@@ -20,8 +21,12 @@ use crate::{Text, actions, text};
 pub(crate) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
     let broker = view.broker;
     if view.may_restart {
+        let has_lost_records = |impact: &&Impact| impact.with_lost_records.contains(&broker);
         let why: Text = match (view.is_down, view.relieved.is_empty()) {
-            (true, _) => ". It does not respond: start it, or restart it if it hangs.".into(),
+            (true, _) if let Some(impact) = view.impacts.iter().find(has_lost_records) => {
+                text!(", but read this first: {}", impact_without_time(impact))
+            }
+            (true, _) => ". It serves no clients: start it, or restart it if it runs.".into(),
             (false, true) if view.impacts.is_empty() => Text::default(),
             (false, true) => {
                 let first = Text::join(view.impacts.iter().map(impact_without_time), " ");

@@ -83,6 +83,12 @@ pub(crate) fn risks(view: &RisksView, style: Style) -> Text {
 
 /// Says what it means that the list of risks is empty.
 pub fn no_risks_text(view: &RisksView) -> String {
+    if view.lacks_min_isr {
+        return "No risks found, but Tanist does not know min.insync.replicas of all topics. So it \
+                is not known what stops if a broker fails."
+            .to_owned();
+    }
+
     let unchecked = view.unchecked_brokers();
     if unchecked.is_empty() {
         return "No risks found: any one broker can fail, and all topics still accept writes."
@@ -444,7 +450,7 @@ fn remedy(risk: &Risk) -> Text {
             ..
         } => {
             text!(
-                "Kafka corrects this within 5 minutes. If not: {}",
+                "By default, Kafka corrects this within 5 minutes. If not: {}",
                 actions::command(
                     "kafka-leader-election.sh --bootstrap-server KAFKA:9092 --election-type \
                      preferred --all-topic-partitions"

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use comfy_table::{Cell, Color};
 
-use tanist_model::answer::impact::{Availability, Impact, PartitionsAtRisk};
+use tanist_model::answer::impact::{Availability, PartitionsAtRisk};
 use tanist_model::answer::risk::Risk;
 use tanist_model::answer::status::{
     BrokerView, FailbackDelay, FailbackView, FailoverObstacle, IncidentState, IncidentView,
@@ -453,19 +453,13 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         .brokers
         .iter()
         .any(|listed| listed.id == *broker && listed.responds());
-    let awaits_replicas = matches!(
-        state,
-        Some(IncidentState::NoAction(Inaction::NoPlan(
-            NoPlan::NotReadyToRestore(..)
-        )))
-    );
     let text: Text = match (state, failback) {
         // Do not say that the broker "is back" after a gray failure. It has responded all the time,
         // and only a failback shows whether it works again.
         (
             None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }),
             Some(failback),
-        ) if kind.is_gray() && !awaits_replicas => {
+        ) if kind.is_gray() && !is_failback_held(incident) => {
             let past = sentences::past_problem(*kind, *broker);
             text!(
                 "{past}; Tanist returns to the old leaders and replica orders {}",
@@ -577,10 +571,27 @@ pub(crate) fn failback_time(failback: &FailbackView) -> String {
     }
 }
 
+/// Returns whether a failback waits for replicas, or is due but held back by the guard.
+fn is_failback_held(incident: &IncidentView) -> bool {
+    match &incident.state {
+        Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NotReadyToRestore(..)))) => true,
+        Some(IncidentState::NoAction(Inaction::Held(_))) => {
+            let failback = incident.failback.as_ref();
+            failback.is_some_and(|due| due.remaining.is_zero()) && incident.open_requests.is_empty()
+        }
+        _ => false,
+    }
+}
+
 /// Says who leads a broker's partitions after its failover. The new leaders may have failed too.
-fn leaders_after_failover(broker: BrokerId, impacts: &[Impact]) -> &'static str {
-    let mut text = "other brokers lead its partitions";
-    for impact in impacts {
+fn leaders_after_failover(broker: BrokerId, view: &StatusView) -> &'static str {
+    let mut brokers = view.brokers.iter();
+    let mut text = if brokers.any(|own| own.id == broker && own.partitions_led > 0) {
+        "it still leads partitions after its failover"
+    } else {
+        "other brokers lead its partitions"
+    };
+    for impact in &view.impacts {
         match impact.effect {
             Availability::NoLeader if impact.down.contains(&broker) => {
                 return "it has replicas of partitions without a leader";
@@ -647,7 +658,7 @@ fn next_text(incident: &IncidentView, state: &IncidentState, view: &StatusView) 
             let done = if *kind == FindingKind::SlowFollower {
                 "Tanist has taken it out of the ISRs"
             } else {
-                leaders_after_failover(*broker, &view.impacts)
+                leaders_after_failover(*broker, view)
             };
             text!("{done}. {}", next)
         }

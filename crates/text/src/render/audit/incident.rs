@@ -221,7 +221,7 @@ fn headline(report: &IncidentReport) -> String {
         IncidentResponse::AwaitedApproval => match (rejecter(report), report.end) {
             (Some(by), _) => format!("{by} rejected Tanist's plan"),
             (None, Some(_)) => "Tanist's plan was not approved in time".to_owned(),
-            (None, None) => "Tanist's plan needs approval".to_owned(),
+            (None, None) => "Tanist asked for an approval".to_owned(),
         },
         IncidentResponse::NoAction(_)
             if report.partitions_led == 0 && writes == Some(WriteStop::Unknown) =>
@@ -280,7 +280,7 @@ pub fn response_text(report: &IncidentReport) -> String {
         IncidentResponse::MovedLeadership { new_leaders, .. } if new_leaders.is_empty() => {
             match report.partitions_led {
                 0 => "Tanist took it out of the ISRs".to_owned(),
-                _ => "other brokers took over".to_owned(),
+                _ => "Tanist elected no new leader".to_owned(),
             }
         }
         IncidentResponse::MovedLeadership { new_leaders, .. } => {
@@ -380,7 +380,7 @@ fn stages(outcome: &Outcome, finding: &Finding, silence: Option<Duration>) -> Ve
                 ("Sent", "Tanist asks Kafka for smaller ISRs.".to_owned())
             }
             FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
-            FailoverStage::Responded(_) => ("Accepted", "Kafka has made the change.".to_owned()),
+            FailoverStage::Responded(_) => ("Responded", "Kafka has responded.".to_owned()),
             FailoverStage::Verified => ("Verified", "Two brokers show the result.".to_owned()),
             FailoverStage::VerifiedByOne => ("Verified", "One broker shows the result.".to_owned()),
         };

@@ -28,20 +28,15 @@ pub(crate) fn advice(view: &AdviceView, style: Style) -> Text {
         .advice
         .iter()
         .any(|one| matches!(one.problem, Problem::DeadBroker { .. }));
-    text += match (view.advice.is_empty(), &view.unchecked) {
+    text += match view.advice.is_empty() {
         // If there is an outage or something urgent, tell the reader to solve that first. The
         // exception is a dead broker: the advice to drain it can be what ends the outage.
-        (false, _) if !is_first && !has_dead_broker => {
+        false if !is_first && !has_dead_broker => {
             "When this is solved, these changes would help most:\n"
         }
-        (true, _) if !is_first => "",
-        (false, _) => {
-            "This would help most. Begin with the first, and ask again when it is done.\n"
-        }
-        (true, None) => {
-            "The load is spread evenly, and the topics have enough replicas and safe settings.\n"
-        }
-        (true, Some(_)) => "The topics have enough replicas and safe settings.\n",
+        true if !is_first => "",
+        false => "This would help most. Begin with the first, and ask again when it is done.\n",
+        true => "Tanist finds no change that would help.\n",
     };
 
     for (number, one) in (1..).zip(&view.advice) {
@@ -544,7 +539,7 @@ mod tests {
             .join("\n");
 
         expect![[r#"
-            The load is spread evenly, and the topics have enough replicas and safe settings.
+            Tanist finds no change that would help.
 
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running
@@ -580,7 +575,7 @@ mod tests {
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.
 
-            The topics have enough replicas and safe settings.
+            Tanist finds no change that would help.
 
             Tanist does not judge the load of the brokers while b3 is down.
 

@@ -67,7 +67,9 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::MayOnlyPause => {
             "the silent leader could have been pausing, so only its busiest partitions moved at once"
         }
-        Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
+        Ineligible::Unreachable => {
+            "most Tanist nodes could not reach it, or it had only just returned"
+        }
         Ineligible::MetadataLagging => "it lagged in the metadata log",
         Ineligible::GrayFailure => "it responded, but did not do its work",
         Ineligible::Suspected => {

@@ -214,10 +214,10 @@ fn refused_writes_are_explained_by_followers_that_do_not_fetch() {
     shows(
         &cluster(&partitions, &stuck, None, &metadata()),
         &expect![[r#"
-        orders-0 and orders-4 refuse acks=all writes: writes to b2 wait for b1 and b3
-        - More replicas must catch up with their leaders before writes with acks=all work again.
-        - The cause is not known. After a large failover, brokers can need some time to apply it. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. A replication throttle can also be the reason.
-    "#]],
+            orders-0 and orders-4 refuse acks=all writes: writes to b2 wait for b1 and b3
+            - Writes with acks=all need a leader that works, and enough followers that keep up.
+            - The cause is not known. After a large failover, brokers can need some time to apply it. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. A replication throttle can also be the reason.
+        "#]],
     );
 }
 
@@ -353,7 +353,7 @@ fn failing_new_connections_are_explained() {
         &new_connections_fail(&failing(ProbeError::ClosedEarly), false, BTreeSet::new()),
         &expect![[r#"
             new connections to b1 and b2 fail
-            - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
+            - Open connections still work. Unless only Tanist is refused, clients fail when they connect again. Until this is fixed, restart neither brokers nor clients.
             - The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, and its settings max.connections and max.connections.per.ip. If a proxy is in front of it, check that proxy's target.
         "#]],
     );
@@ -363,8 +363,8 @@ fn failing_new_connections_are_explained() {
         &new_connections_fail(&failing(expired), true, BTreeSet::new()),
         &expect![[r#"
             new connections to all brokers fail
-            - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
-            - The certificates of the brokers have expired. Renew them now.
+            - Open connections still work. Unless only Tanist is refused, clients fail when they connect again. Until this is fixed, restart neither brokers nor clients.
+            - A broker's certificate has expired or is not valid yet. Renew it, or correct the clocks.
         "#]],
     );
 }
@@ -482,10 +482,10 @@ fn alert_without_an_incident_names_the_partitions() {
     shows(
         &cluster(&partitions, &StuckFollowers::default(), None, &metadata()),
         &expect![[r#"
-        orders-7 refuses acks=all writes
-        - More replicas must catch up with their leaders before writes with acks=all work again.
-        - Check the brokers that have these partitions: tanist status
-    "#]],
+            orders-7 refuses acks=all writes
+            - Writes with acks=all need a leader that works, and enough followers that keep up.
+            - Check the brokers that have these partitions: tanist status
+        "#]],
     );
 
     shows(

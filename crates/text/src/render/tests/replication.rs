@@ -303,7 +303,7 @@ fn restart_check_names_what_speaks_against_it() {
     shows(
         &yes(true, TopicCounts::new()),
         expect![[r#"
-            yes, b2 may be restarted now. It does not respond: start it, or restart it if it hangs.
+            yes, b2 may be restarted now. It serves no clients: start it, or restart it if it runs.
         "#]],
     );
     shows(

@@ -72,6 +72,9 @@ fn status_says_what_happens_next_for_each_incident() {
     let check =
         |state: Option<IncidentState>, failed_over, failback: Option<u64>, expected: &str| {
             let mut view = status();
+            if !expected.contains("still leads") {
+                view.brokers[0].partitions_led = 0;
+            }
             let stable_time = Duration::from_secs(300);
             let failback = failback.map(|left| FailbackView {
                 stable_time,
@@ -109,15 +112,21 @@ fn status_says_what_happens_next_for_each_incident() {
         None,
         "b1 has crashed; a plan waits for your approval: tanist plan show 5e5e5e5e5e5e",
     );
-    check(
-        Some(IncidentState::Executed {
+    for leaders in [
+        "other brokers lead its partitions",
+        "it still leads partitions after its failover",
+    ] {
+        let done = IncidentState::Executed {
             plan: PLAN,
             status: OutcomeStatus::Done,
-        }),
-        true,
-        None,
-        "b1 has crashed; other brokers lead its partitions. Start b1 again",
-    );
+        };
+        check(
+            Some(done),
+            true,
+            None,
+            &format!("b1 has crashed; {leaders}. Start b1 again"),
+        );
+    }
 
     check(
         no_action(Inaction::Held(vec![Objection::Paused])),

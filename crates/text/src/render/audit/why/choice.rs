@@ -3,6 +3,7 @@
 use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
 use tanist_model::failover::plan::{CandidateResult, LeaderChoice, Origin};
 use tanist_model::operator::question::{Detail, NamedPartition, Negated, WhyQuestion};
@@ -239,6 +240,9 @@ fn explain_decision(
     let incident = part_of(one.record, one.decision);
 
     let outcome = outcome_of(one.index, one.record, one.decision, records);
+    let is_applied = outcome.iter().flat_map(|(_, outcome)| &outcome.steps).any(|step| {
+        matches!(&step.status, StepStatus::Done { applied, .. } if applied.contains(&one.partition))
+    });
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
         DecidedAction::Act { .. } if one.is_next_leader => {
@@ -247,6 +251,9 @@ fn explain_decision(
         DecidedAction::Act { .. } => {
             match outcome.map(|(_, outcome)| (outcome.status, outcome.has_refused(one.partition))) {
                 None => (chosen, ""),
+                Some((OutcomeStatus::Partial, false)) if !is_applied => {
+                    (chosen, ", but its election is not confirmed")
+                }
                 Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
                 Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
                 Some(_) => (chosen, ", but did not become leader"),

@@ -38,7 +38,7 @@ pub(super) fn moves(plan: &ChangePlan, names: &ClusterMetadata) -> Vec<Text> {
     }
 
     if plan.request.demotes_or_promotes() && plan.steps.is_empty() {
-        lines.push("No leader has to move now.".into());
+        lines.push("No leader moves now.".into());
     }
 
     let mut moved: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
