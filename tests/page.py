@@ -309,7 +309,7 @@ def lose_the_session(browser: Browser) -> None:
     expect(page.get_by_role("link", name="Sign in again")).to_have_attribute("href", "/sign-in?next=%2Falerts")
 
     # On the node's own machine, the same browser may still read.
-    page.set_extra_http_headers({})
+    page.context.set_extra_http_headers({})
     page.goto(f"{NODE}/alerts")
     expect(page.locator("#top").get_by_role("link", name="Your session has ended")).to_be_visible()
     page.close()
