@@ -145,8 +145,8 @@ async fn kill_during_cut(testbed: &AutoTestbed, name: &str, cut_off: BrokerId, c
     testbed.end(loaded).await;
 }
 
-/// Forces the race that can cost the victim its replicas (docs/internals/lab-notes.md), and prints
-/// how many it has cost. Tanist must report them and bring them back. No record and no other
+/// Forces the race that can cost the victim its replicas (docs/internals/kafka-behaviour.md), and
+/// prints how many it has cost. Tanist must report them and bring them back. No record and no other
 /// replica may be lost.
 async fn force_race(testbed: &AutoTestbed, name: &str, connection: Connection) {
     let loaded = testbed.load_topic(name).await;
