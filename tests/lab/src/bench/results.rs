@@ -75,7 +75,7 @@ pub(super) struct BenchArgs {
     /// File for the results [default: benches/results/BENCHMARK.ndjson]
     #[arg(long)]
     results: Option<PathBuf>,
-    /// Path of BENCHMARKS.md; the README and the lab notes are found from there
+    /// Path of BENCHMARKS.md; the README is found from there
     #[arg(long, default_value = "BENCHMARKS.md")]
     pub(super) page: PathBuf,
     /// Do not measure anything, only update the table
@@ -94,18 +94,8 @@ impl BenchArgs {
         results: &Results<F>,
         section: impl Fn(&[&F]) -> String,
     ) -> Result<(), LabError> {
-        self.write_to(&self.page, name, results, section)
-    }
-
-    pub(super) fn write_to<F: Measurement>(
-        &self,
-        path: &Path,
-        name: &str,
-        results: &Results<F>,
-        section: impl Fn(&[&F]) -> String,
-    ) -> Result<(), LabError> {
-        page::write(path, name, &section(&results.all()))?;
-        let page = path.display();
+        page::write(&self.page, name, &section(&results.all()))?;
+        let page = self.page.display();
         let file = self.results_file(name);
         println!(
             "{page}: updated the table from {} in {}",

@@ -28,8 +28,6 @@ use tanist_platform::clock;
 
 const NAME: &str = "applications";
 
-/// The page with the table, in its section "Other client libraries".
-const PAGE: &str = "BENCHMARKS.md";
 const SCRIPT: &str = "benches/applications/run.sh";
 const PROGRAMS: [&str; 4] = ["go", "node", "python", "streams"];
 
@@ -96,8 +94,7 @@ pub fn run(args: &LibrariesArgs) -> Result<(), LabError> {
             .run(async || measure_missing(args.runs, &environment, &mut results).await)??;
     }
 
-    let notes = args.common.page.with_file_name(PAGE);
-    args.common.write_to(&notes, NAME, &results, section)
+    args.common.write(NAME, &results, section)
 }
 
 async fn measure_missing(
