@@ -468,3 +468,41 @@ fn ended(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::server::page::site::SiteOptions;
+    use tanist_model::basics::ids::{IncidentId, Person};
+    use tanist_model::settings::people::UserRole;
+
+    #[test]
+    fn all_ended_changes_show_and_only_the_last_value_can_be_undone() {
+        let set_retention = |number: usize| ChangeSummary {
+            id: Some(ChangeId(IncidentId(number.try_into().unwrap()))),
+            status: ChangeStatus::Done,
+            ..ChangeSummary::sample(ChangeRequest::Setting {
+                topic: "orders".parse().unwrap(),
+                name: "retention.ms".to_owned(),
+                value: Some(format!("{number}000000")),
+                internal: false,
+            })
+        };
+        let all: Vec<_> = (1..=ENDED_MAX + 1).rev().map(set_retention).collect();
+        let site = Site::new(
+            Arc::new(|_| Box::pin(std::future::pending())),
+            Visitor::new(Person("olga".to_owned()), UserRole::Admin),
+            SiteOptions::default(),
+        );
+
+        let shown = |listed| {
+            let rows = Vec::from_iter(&all);
+            let html = ended(&rows, listed, &all, &StatusView::empty(), &site).into_string();
+            ["<tr id=", ">Undo<", "/changes?all"].map(|part| html.matches(part).count())
+        };
+        assert_eq!(shown(Ended::Newest), [ENDED_MAX, 1, 1]);
+        assert_eq!(shown(Ended::All), [ENDED_MAX + 1, 1, 0]);
+    }
+}
