@@ -19,10 +19,10 @@ pub enum SizeError {
 pub fn parse_size(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let small = text.to_lowercase();
-    // Those who type `10gb` have not chosen the small b.
-    let without_small_b = small
-        .strip_suffix('b')
-        .filter(|_| text.ends_with('b') && text != small);
+    // In `400Mb`, the small b may mean bits. In `10gb`, all letters are small, so it says nothing.
+    let has_capitals = text != small;
+    let has_chosen_small_b = has_capitals && text.ends_with('b');
+    let without_small_b = small.strip_suffix('b').filter(|_| has_chosen_small_b);
     let without_bits = ["bit", "bits", "bps"].map(|unit| small.strip_suffix(unit));
     let mut amounts = without_bits.into_iter().chain([without_small_b]).flatten();
     if amounts.any(|amount| amount.trim().parse::<ByteSize>().is_ok()) {
