@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Planner;
 use super::reassignment::check_size;
-use tanist_failover::plan::moves_away_from;
+use tanist_failover::plan::preview_moves_away_from;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::demotion::with_demoted_last;
@@ -20,9 +20,9 @@ impl Planner<'_> {
         self.check_brokers(brokers)?;
         let snapshot = self.cluster.work.snapshot.as_ref();
         let snapshot = snapshot.ok_or(ChangeRefusal::ClusterUnknown)?;
-        let chosen = moves_away_from(brokers, |_, _| true, usize::MAX, snapshot, self.policy);
+        let chosen = preview_moves_away_from(brokers, snapshot, self.policy);
 
-        let mut plan = self.move_leaders(&chosen.moves)?;
+        let mut plan = self.move_leaders(chosen.moves)?;
         if !chosen.kept.is_empty() {
             plan.warnings.push(ChangeWarning::KeepsLeading {
                 partitions: self.named(chosen.kept),
@@ -87,7 +87,7 @@ impl Planner<'_> {
             });
         }
 
-        self.move_leaders(&changes)
+        self.move_leaders(changes)
     }
 
     fn check_brokers(&self, brokers: &BTreeSet<BrokerId>) -> Result<(), ChangeRefusal> {
@@ -103,9 +103,9 @@ impl Planner<'_> {
 
     /// Returns the plan that reorders these replicas. There is a plan even if no leader moves,
     /// because a demotion or promotion also decides whether the brokers may get leadership later.
-    fn move_leaders(&self, changes: &[ReplicaChange]) -> Result<ChangePlan, ChangeRefusal> {
-        check_size(changes)?;
-        let steps = self.leader_steps(changes).collect();
+    fn move_leaders(&self, changes: Vec<ReplicaChange>) -> Result<ChangePlan, ChangeRefusal> {
+        check_size(&changes)?;
+        let steps = self.leader_steps(changes);
         Ok(self.plan(Risk::Reversible, steps, Vec::new()))
     }
 }

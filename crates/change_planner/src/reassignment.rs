@@ -93,7 +93,7 @@ impl Planner<'_> {
         preview.racks = racks;
         preview.leaders_percent = leaders_percent;
 
-        let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
+        let mut steps = self.leader_steps(reordered);
         let throttle = preview.throttle_bytes_per_s;
         let brokers = throttled_brokers(&batches, &self.cluster.active_brokers());
         let rates = throttle.map(|catch_up| {
@@ -118,7 +118,7 @@ impl Planner<'_> {
             .into_iter()
             .filter(|change| change.moves_replicas())
             .collect();
-        steps.extend(self.leader_steps(&late));
+        steps.extend(self.leader_steps(late));
 
         Ok(ChangePlan {
             request: self.request.clone(),
@@ -131,15 +131,14 @@ impl Planner<'_> {
     }
 
     /// Returns the steps that reorder these replicas and elect the first ones.
-    pub(super) fn leader_steps(
-        &self,
-        changes: &[ReplicaChange],
-    ) -> impl Iterator<Item = ChangeStep> {
-        changes
-            .chunks(self.partitions_per_step())
-            .map(|batch| ChangeStep::MoveLeaders {
-                partitions: batch.to_vec(),
-            })
+    pub(super) fn leader_steps(&self, changes: Vec<ReplicaChange>) -> Vec<ChangeStep> {
+        let mut rest = changes.into_iter();
+        let mut steps = Vec::new();
+        while rest.len() > 0 {
+            let partitions = rest.by_ref().take(self.partitions_per_step()).collect();
+            steps.push(ChangeStep::MoveLeaders { partitions });
+        }
+        steps
     }
 
     /// Refuses changes that would make a partition less safe.

@@ -29,7 +29,9 @@ use self::restore::restore;
 pub use self::restore::{is_all_restored, is_stable, write_rate};
 pub(super) use self::silent::plan_after_fence;
 use self::steps::{PartitionMove, StepBuilder, original_orders};
-pub use self::successors::{LeaderMoves, moves_away_from, moves_before_removal, plan_leader_moves};
+pub use self::successors::{
+    LeaderMoves, moves_away_from, moves_before_removal, plan_leader_moves, preview_moves_away_from,
+};
 use super::detect::BrokerHealth;
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;

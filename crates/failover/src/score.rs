@@ -27,6 +27,7 @@ use crate::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::failover::broker_status::Eligibility;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::{LogEndOffset, Reachability};
 use tanist_model::failover::plan::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndOffsetsAge, Promotion, Score,
@@ -242,19 +243,16 @@ impl<'a> LeaderScorer<'a> {
     /// Scores a replica as the successor of a leader that still works.
     ///
     /// That leader's log keeps growing, so offsets from different moments cannot be compared. The
-    /// lag is the one that the guard counts: what the follower lacked just after a reading of the
-    /// leader. The guard also reads both again before the election, and rules on the age of the
-    /// metadata. So neither a missing offset nor old metadata rules a replica out here.
+    /// lag is the one that the guard counts: `missing` is what the follower lacked just after a
+    /// reading of the leader. The guard also reads both again before the election, and rules on the
+    /// age of the metadata. So neither a missing offset nor old metadata rules a replica out here.
     pub fn score_successor(
         &self,
-        id: &PartitionId,
         partition: &Partition,
         broker: BrokerId,
+        missing: Option<MissingRecords>,
         load: PartitionLoad,
     ) -> Candidate {
-        let leader = partition.leader;
-        let missing =
-            leader.and_then(|leader| self.snapshot.missing_records_of(id, leader, broker));
         let result = match self.brokers.get(&broker) {
             _ if !partition.isr.contains(&broker) => Err(Ineligible::NotInIsr),
             None => Err(Ineligible::NotActive),

@@ -11,6 +11,7 @@ use crate::votes::{self, count_votes, is_lagging};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::broker_status::BrokerOutage;
 use tanist_model::failover::finding::Finding;
+use tanist_model::failover::missing_records::MissingRecords;
 use tanist_model::failover::observation::LogEndOffset;
 use tanist_model::failover::plan::{
     Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndOffsetsAge, RecordsAtRisk,
@@ -262,6 +263,7 @@ fn choose<'a>(
 pub(super) struct Lookups<'a> {
     log_end_offsets: SortedLookup<'a, LogEndOffset>,
     fresh_log_end_offsets: SortedLookup<'a, LogEndOffset>,
+    missing_records: SortedLookup<'a, MissingRecords>,
     records_in: SortedLookup<'a, u64>,
     bytes_in: SortedLookup<'a, u64>,
     ends: Vec<ReplicaEnds>,
@@ -272,6 +274,7 @@ impl<'a> Lookups<'a> {
         Self {
             log_end_offsets: snapshot.log_end_offsets.sorted_lookup(),
             fresh_log_end_offsets: snapshot.fresh_log_end_offsets.sorted_lookup(),
+            missing_records: snapshot.missing_records.sorted_lookup(),
             records_in: snapshot.records_in_per_sec.sorted_lookup(),
             bytes_in: snapshot.bytes_in_per_sec.sorted_lookup(),
             ends: Vec::new(),
@@ -287,6 +290,20 @@ impl<'a> Lookups<'a> {
                 fresh: self.fresh_log_end_offsets.get(id, broker),
             }));
         &self.ends
+    }
+
+    /// Returns [`Snapshot::missing_records_of`] for each follower of a partition.
+    pub(super) fn missing_records(
+        &mut self,
+        id: &PartitionId,
+        partition: &Partition,
+    ) -> impl FnMut(BrokerId) -> Option<MissingRecords> {
+        let leader = partition.leader;
+        let leader_end = leader.and_then(|leader| self.log_end_offsets.get(id, leader));
+        move |follower| {
+            let missing = self.missing_records.get(id, follower);
+            missing.or(leader_end.map(|_| MissingRecords::default()))
+        }
     }
 
     pub(super) fn load(

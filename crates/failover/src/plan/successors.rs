@@ -8,7 +8,7 @@ use super::choose::{
 };
 use super::restore::restore;
 use crate::policy::Policy;
-use crate::score::{LeaderScorer, ineligible_broker};
+use crate::score::{LeaderScorer, PartitionLoad, ineligible_broker};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::ReplicaChange;
@@ -83,35 +83,22 @@ pub fn moves_away_from(
     policy: &Policy,
 ) -> LeaderMoves {
     let leaving = brokers | &snapshot.constraints.demoted;
-    let mut chooser = Chooser::new(&leaving, snapshot, policy);
+    Chooser::new(&leaving, snapshot, policy).move_away_from(brokers, may_get, moves_max)
+}
 
-    for (id, partition) in &snapshot.metadata.partitions {
-        let Some(leader) = partition.leader else {
-            continue;
-        };
-        let preferred = partition.replicas.first();
-        let is_led = brokers.contains(&leader);
-        let is_preferred = preferred.is_some_and(|first| brokers.contains(first));
-        if !(is_led || is_preferred) {
-            continue;
-        }
-        if chooser.result.moves.len() >= moves_max {
-            break;
-        }
-
-        if is_led {
-            let mut others = partition.replicas.clone();
-            others.retain(|own| !leaving.contains(own) && may_get(id, *own));
-            chooser.elect(id, partition, &others, preferred.copied());
-        } else if may_get(id, leader)
-            && ineligible_broker(leader, &leaving, snapshot, policy).is_none()
-            && kafka_accepts(&partition.replicas, snapshot)
-        {
-            chooser.put_first(id, partition, leader);
-        }
-    }
-
-    chooser.finish()
+/// Returns all of [`moves_away_from`] at once, for a preview. It has no `choices`, because
+/// collecting them takes longer than scoring.
+pub fn preview_moves_away_from(
+    brokers: &BTreeSet<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> LeaderMoves {
+    let leaving = brokers | &snapshot.constraints.demoted;
+    let chooser = Chooser {
+        groups: None,
+        ..Chooser::new(&leaving, snapshot, policy)
+    };
+    chooser.move_away_from(brokers, |_, _| true, usize::MAX)
 }
 
 /// Returns the moves that take the leadership from the replicas which these reassignments remove,
@@ -131,9 +118,8 @@ pub fn moves_before_removal(
         if let Some(partition) = snapshot.metadata.partitions.get(id)
             && change.removes_leader_of(partition)
         {
-            let mut staying = partition.replicas.clone();
-            staying.retain(|own| change.to.contains(own) && !demoted.contains(own));
-            chooser.elect(id, partition, &staying, change.to.first().copied());
+            let stays = |own| change.to.contains(&own);
+            chooser.elect(id, partition, stays, change.to.first().copied());
         }
     }
 
@@ -143,10 +129,13 @@ pub fn moves_before_removal(
 /// Chooses leaders for partitions, which must come in sorted order.
 struct Chooser<'a> {
     snapshot: &'a Snapshot,
+    policy: &'a Policy,
     leaving: &'a BTreeSet<BrokerId>,
     scorer: LeaderScorer<'a>,
     lookups: Lookups<'a>,
-    groups: ChoiceGroups,
+    /// The candidates of the present partition. All partitions share this buffer.
+    scored: Vec<Candidate>,
+    groups: Option<ChoiceGroups>,
     result: LeaderMoves,
 }
 
@@ -154,56 +143,110 @@ impl<'a> Chooser<'a> {
     fn new(leaving: &'a BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
         Self {
             snapshot,
+            policy,
             leaving,
             scorer: LeaderScorer::for_planned_move(leaving.clone(), snapshot, policy),
             lookups: Lookups::new(snapshot),
-            groups: ChoiceGroups::default(),
+            scored: Vec::new(),
+            groups: Some(ChoiceGroups::default()),
             result: LeaderMoves::default(),
         }
     }
 
-    /// Gives a partition to the best of `candidates`. `intended` is the broker that is meant to
-    /// lead it in the end. If that one is as safe as the best, it wins without a comparison of the
-    /// load, which saves a second election.
+    fn move_away_from(
+        mut self,
+        brokers: &BTreeSet<BrokerId>,
+        may_get: impl Fn(&PartitionId, BrokerId) -> bool,
+        moves_max: usize,
+    ) -> LeaderMoves {
+        let snapshot = self.snapshot;
+        // There are few of them, and each partition of the cluster looks them up.
+        let brokers = Vec::from_iter(brokers.iter().copied());
+        for (id, partition) in &snapshot.metadata.partitions {
+            let Some(leader) = partition.leader else {
+                continue;
+            };
+            let preferred = partition.replicas.first();
+            let is_led = brokers.contains(&leader);
+            if !is_led && !preferred.is_some_and(|first| brokers.contains(first)) {
+                continue;
+            }
+            if self.result.moves.len() >= moves_max {
+                break;
+            }
+
+            if is_led {
+                self.elect(id, partition, |own| may_get(id, own), preferred.copied());
+            } else if may_get(id, leader)
+                && ineligible_broker(leader, self.leaving, snapshot, self.policy).is_none()
+                && kafka_accepts(&partition.replicas, snapshot)
+            {
+                self.put_first(id, partition, leader);
+            }
+        }
+
+        self.finish()
+    }
+
+    /// Gives a partition to the best replica that `may_get` it and is not leaving. `intended` is
+    /// the broker that is meant to lead it in the end. If that one is as safe as the best, it wins
+    /// without a comparison of the load, which saves a second election.
     fn elect(
         &mut self,
         id: &PartitionId,
         partition: &Partition,
-        candidates: &[BrokerId],
+        may_get: impl Fn(BrokerId) -> bool,
         intended: Option<BrokerId>,
     ) {
-        let kind = kind_of_topic(self.snapshot.metadata.topics.get(&id.topic));
-        let load = self.lookups.load(id, partition, kind);
-        let scored: Vec<Candidate> = candidates
-            .iter()
-            .map(|broker| self.scorer.score_successor(id, partition, *broker, load))
-            .collect();
+        let load = self.score_replicas(id, partition, may_get);
+        let scored = self.scored.as_slice();
         let safety = |broker: BrokerId| {
             let candidate = scored.iter().find(|candidate| candidate.broker == broker)?;
             Some(candidate.score()?.without_load())
         };
 
-        let best = best_candidate(&scored);
+        let best = best_candidate(scored);
         let intended = intended.filter(|intended| safety(*intended) == best.and_then(safety));
         let Some(chosen) = best.and(intended.or(best)) else {
             return self.result.kept.push(*id);
         };
 
-        let result = ChoiceResult {
-            chosen: Some(chosen),
-            kafka_choice: None,
-            log_end_offsets: None,
-            gives_up_records: false,
-        };
-        // The scores do not explain why the intended leader has won.
-        let reasons = if best == Some(chosen) {
-            scored.as_slice()
-        } else {
-            &[]
-        };
-        self.groups.add(result, reasons, *id, 0);
+        if let Some(groups) = &mut self.groups {
+            let result = ChoiceResult {
+                chosen: Some(chosen),
+                kafka_choice: None,
+                log_end_offsets: None,
+                gives_up_records: false,
+            };
+            // The scores do not explain why the intended leader has won.
+            let reasons = if best == Some(chosen) { scored } else { &[] };
+            groups.add(result, reasons, *id, 0);
+        }
         self.scorer.assign_leader(chosen, load);
         self.put_first(id, partition, chosen);
+    }
+
+    /// Fills `scored`, and returns the load that the partition's next leader takes on.
+    fn score_replicas(
+        &mut self,
+        id: &PartitionId,
+        partition: &Partition,
+        may_get: impl Fn(BrokerId) -> bool,
+    ) -> PartitionLoad {
+        let kind = kind_of_topic(self.snapshot.metadata.topics.get(&id.topic));
+        let load = self.lookups.load(id, partition, kind);
+        let mut missing = self.lookups.missing_records(id, partition);
+
+        self.scored.clear();
+        for &own in &partition.replicas {
+            if !self.leaving.contains(&own) && may_get(own) {
+                let candidate = self
+                    .scorer
+                    .score_successor(partition, own, missing(own), load);
+                self.scored.push(candidate);
+            }
+        }
+        load
     }
 
     fn put_first(&mut self, id: &PartitionId, partition: &Partition, leader: BrokerId) {
@@ -221,7 +264,7 @@ impl<'a> Chooser<'a> {
 
     fn finish(self) -> LeaderMoves {
         LeaderMoves {
-            choices: self.groups.finish(self.snapshot),
+            choices: self.groups.unwrap_or_default().finish(self.snapshot),
             ..self.result
         }
     }
