@@ -537,6 +537,7 @@ mod tests {
             topics: ["orders".to_owned()].into(),
             racks: [Rack("b".to_owned())].into(),
             groups: ["billing".to_owned()].into(),
+            ..Names::default()
         };
         let context = Context {
             names: &names,

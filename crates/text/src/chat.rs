@@ -107,6 +107,20 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let mut readings: Vec<Vec<Item>> = readings.into_iter().map(read).collect();
     let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
     let mood = mood(sentence, &words);
+    // The new total is only offered, so that people see it before anything is requested.
+    if mood == Mood::Order
+        && let Some((request, items)) = readings.iter().find_map(|items| {
+            let request = counts::replicas_by_difference(&words, items, memory, context.names)?;
+            Some((request, items))
+        })
+    {
+        let offer = Clarification {
+            text: "Did you mean this?".to_owned(),
+            choices: vec![command(&request)],
+        };
+        return Interpretation::of(Meaning::Unclear(offer), focus(items, context.focus));
+    }
+
     let known = readings
         .iter()
         .find_map(|items| Some((exact_meaning(memory, items, mood)?, items)));

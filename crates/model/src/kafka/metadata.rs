@@ -256,6 +256,16 @@ impl ClusterMetadata {
             .map(|(id, partition)| (*id, partition))
     }
 
+    /// Returns a topic's number of replicas, or `None` if it differs between its partitions. During
+    /// a reassignment it is not known, because the replicas include the old and the new ones.
+    pub fn replication_factor(&self, topic: TopicId) -> Option<usize> {
+        let mut counts = self
+            .partitions_of(topic)
+            .map(|(_, partition)| (!partition.reassigning).then_some(partition.replicas.len()));
+        let first = counts.next()?;
+        first.filter(|_| counts.all(|count| count == first))
+    }
+
     /// Returns the partitions of each broker. If `only` is not empty, returns only those
     /// partitions.
     pub fn partitions_by_broker(

@@ -2,12 +2,28 @@
 //! is not enough for that: it cannot tell "to 12" from "by 12", or which number belongs to which
 //! word.
 
-use super::memory::Memory;
+use super::Names;
+use super::memory::{Memory, things};
 use super::things::{Item, Kind};
 
 /// Words before and after a number that is added or taken away.
 const BEFORE_DIFFERENCE: [&str; 7] = ["by", "add", "adding", "another", "+", "remove", "drop"];
 const AFTER_DIFFERENCE: [&str; 6] = ["more", "additional", "extra", "new", "fewer", "less"];
+
+/// Words that say in which direction a difference goes. The synonyms of `sentences.toml` are too
+/// loose for that: "scale by 2" can mean twice as many.
+const MORE: [&str; 7] = [
+    "increase",
+    "raise",
+    "bump",
+    "add",
+    "more",
+    "additional",
+    "extra",
+];
+const FEWER: [&str; 7] = [
+    "decrease", "reduce", "lower", "remove", "drop", "fewer", "less",
+];
 
 /// A number before one of these words is not read as an explicit total or difference. People
 /// mention it as the reason for a change, as in "for 12 consumers".
@@ -134,4 +150,55 @@ pub(super) fn corrected(command: &str, counts: &[Count<'_>]) -> Option<String> {
 
     let command = count.command(unit, topic)?;
     Some([&[command.as_str()], options].concat().join(" "))
+}
+
+/// Returns the command for a sentence such as "increase RF on orders by 1", with the new total.
+/// Returns `None` if any of its `words` could give the sentence another meaning.
+pub(super) fn replicas_by_difference(
+    words: &[String],
+    items: &[Item],
+    memory: &Memory,
+    names: &Names,
+) -> Option<String> {
+    let is_replicas = |item: &Item| unit(item, memory) == Some(Unit::Replicas);
+    let topic = items.iter().find_map(|item| item.text_of(Kind::Topic))?;
+    // In "add 4 to the replicas", the number may be a broker's ID.
+    let number = items.array_windows().find_map(|[left, right]| {
+        let after_by = right.text_of(Kind::Number).filter(|_| left.is_any(&["by"]));
+        let counts_right = is_replicas(right) || right.is_any(&AFTER_DIFFERENCE);
+        after_by.or(left.text_of(Kind::Number).filter(|_| counts_right))
+    })?;
+
+    let is_difference = matches!(
+        counts(items, memory)[..],
+        [Count {
+            unit: Some(Unit::Replicas),
+            sense: Some(Sense::Difference),
+            ..
+        }]
+    );
+    let is_factor = words.contains(&format!("{number}x"));
+    if !is_difference || is_factor || things(items).count() != 2 {
+        return None;
+    }
+
+    let is_neutral = |item: &Item| match item {
+        Item::Word(word) if memory.is_filler(word) => true,
+        Item::Word(_) => is_replicas(item) || item.is_any(&["by", "to", "from", "needs"]),
+        Item::Thing(_) => true,
+    };
+    let all_in = |direction: &[&str]| {
+        items
+            .iter()
+            .all(|item| is_neutral(item) || item.is_any(direction))
+    };
+
+    let now = *names.replication_factors.get(topic)?;
+    let difference: usize = number.parse().ok()?;
+    let total = match (all_in(&MORE), all_in(&FEWER)) {
+        (true, false) => now.checked_add(difference),
+        (false, true) => now.checked_sub(difference).filter(|total| *total > 0),
+        _ => None,
+    }?;
+    Some(format!("change replicas {topic} {total}"))
 }

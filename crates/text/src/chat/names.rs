@@ -1,7 +1,7 @@
 //! The names of the cluster's topics, racks and groups, and the search for the name that a
 //! misspelled one stands for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::basics::ids::Rack;
 use tanist_model::basics::similar::meant_rack;
@@ -15,6 +15,8 @@ pub struct Names {
     /// The known consumer groups. The chat recognises any other group only if the word "group"
     /// stands before its name.
     pub groups: BTreeSet<String>,
+    /// For the topics whose partitions all have the same number of replicas.
+    pub replication_factors: BTreeMap<String, usize>,
 }
 
 impl Names {
@@ -33,6 +35,13 @@ impl Names {
                 .filter_map(|broker| broker.rack.clone())
                 .collect(),
             groups: BTreeSet::new(),
+            replication_factors: metadata
+                .topics
+                .iter()
+                .filter_map(|(id, topic)| {
+                    Some((topic.name.clone(), metadata.replication_factor(*id)?))
+                })
+                .collect(),
         }
     }
 

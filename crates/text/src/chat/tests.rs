@@ -29,6 +29,7 @@ fn names() -> Names {
         groups: ["billing", "search-indexer", "fraud-check", "payments"]
             .map(ToOwned::to_owned)
             .into(),
+        replication_factors: [("orders".to_owned(), 3)].into(),
     }
 }
 
@@ -238,14 +239,42 @@ fn urgent_question_leads_to_a_command_that_shows_the_fact() {
         assert_eq!(shown(sentence), format!("tanist {command}"), "{sentence}");
     }
 
-    for (sentence, question) in [
-        ("is it safe to reboot kafka-2", "Which broker"),
-        ("increase RF on orders by 1", "in total?"),
+    let found = meaning(&["is it safe to reboot kafka-2"]);
+    assert!(
+        matches!(&found, Meaning::Unclear(open) if open.text.contains("Which broker")),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn difference_of_replicas_is_offered_as_the_new_total() {
+    for (sentence, total) in [
+        ("increase RF on orders by 1", 4),
+        ("add 2 replicas to orders", 5),
+        ("orders needs 1 more replica", 4),
+        ("reduce the replication factor of orders by 1", 2),
+        ("remove 1 replica from orders", 2),
     ] {
-        let found = meaning(&[sentence]);
+        let offer = format!("? tanist change replicas orders {total}");
+        assert_eq!(shown(sentence), offer, "{sentence}");
+    }
+
+    for sentence in [
+        "remove 3 replicas from orders",
+        "change the RF of orders by 1",
+        "increase RF on orders by 2x",
+        "scale the RF of orders by 2",
+        "add 4 to the replicas of orders",
+        "don't increase RF on orders by 1",
+        "increase min replicas of orders by 1",
+    ] {
+        let requests_replicas = |command: &String| {
+            command.starts_with("tanist change replicas") && !command.ends_with("--dry-run")
+        };
+        let offers = offered(sentence);
         assert!(
-            matches!(&found, Meaning::Unclear(open) if open.text.contains(question)),
-            "{sentence}: {found:?}"
+            !offers.iter().any(requests_replicas),
+            "{sentence}: {offers:?}"
         );
     }
 }
@@ -254,7 +283,8 @@ fn urgent_question_leads_to_a_command_that_shows_the_fact() {
 fn request_without_topic_or_total_gets_a_question() {
     for (sentence, question) in [
         ("RF 4 and add 6 partitions", "with its topic"),
-        ("add 1 replica to orders", "in total?"),
+        // Its partitions have different numbers of replicas.
+        ("add 1 replica to clicks", "in total?"),
         ("add 6 partitions and 1 replica to orders", "Write the rest"),
     ] {
         let found = meaning(&[sentence]);

@@ -7,6 +7,7 @@ use super::recovery::recovery_sentence;
 use crate::render::formatting::{
     count_text, duration_text, escape, full_sentence, join_and, quoted,
 };
+use tanist_model::basics::ids::TopicId;
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
@@ -41,7 +42,7 @@ fn partitions_effect(
     count: PartitionCount,
     metadata: &ClusterMetadata,
 ) -> Option<String> {
-    let now = replica_counts(topic, metadata)?.len();
+    let now = metadata.partitions_of(topic_id(topic, metadata)?).count();
     let total = match count {
         PartitionCount::To(total) => usize::try_from(total).ok()?,
         PartitionCount::By(added) => now.saturating_add(usize::try_from(added).ok()?),
@@ -57,30 +58,20 @@ fn partitions_effect(
 /// Says how a request changes a topic's number of replicas: "2 to 3 replicas". Returns `None` if
 /// the topic is unknown, or if its partitions have different numbers of replicas.
 fn replicas_effect(topic: &TopicName, count: u16, metadata: &ClusterMetadata) -> Option<String> {
-    let mut counts = replica_counts(topic, metadata)?;
-    counts.dedup();
+    let now = metadata.replication_factor(topic_id(topic, metadata)?)?;
     let wanted = count_text(usize::from(count), "replica");
 
-    match counts.as_slice() {
-        [now] if *now == usize::from(count) => Some(format!("it has {wanted} already")),
-        [now] => Some(format!("{now} to {wanted}")),
-        _ => None,
-    }
+    Some(if now == usize::from(count) {
+        format!("it has {wanted} already")
+    } else {
+        format!("{now} to {wanted}")
+    })
 }
 
-/// Returns the number of replicas of each partition, or `None` for an unknown topic.
-fn replica_counts(name: &TopicName, metadata: &ClusterMetadata) -> Option<Vec<usize>> {
-    let name = name.to_string();
-    let (id, _) = metadata
-        .topics
-        .iter()
-        .find(|(_, topic)| topic.name == name)?;
-    let partitions = metadata.partitions_of(*id);
-    Some(
-        partitions
-            .map(|(_, partition)| partition.replicas.len())
-            .collect(),
-    )
+fn topic_id(name: &TopicName, metadata: &ClusterMetadata) -> Option<TopicId> {
+    let mut topics = metadata.topics.iter();
+    let (id, _) = topics.find(|(_, topic)| topic.name == name.text())?;
+    Some(*id)
 }
 
 /// Returns the request in fixed words, which people approve.
