@@ -759,6 +759,7 @@ mod tests {
                 impacts: Vec::new(),
                 broker,
                 may_restart,
+                has_lost_records: false,
                 reasons,
                 is_down: false,
                 relieved,

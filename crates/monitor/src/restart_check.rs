@@ -12,6 +12,7 @@ use tanist_model::answer::status::{BrokerView, PlanState, Quorum, StatusView};
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::restart::{Interruption, KafkaProcess, RestartPhase};
+use tanist_model::kafka::lost_records::brokers_with_lost_records;
 use tanist_model::kafka::metadata::{ClusterMetadata, NamedPartitions, PartitionWithTopic};
 use tanist_model::operator::query::RestartCheck;
 use tanist_observe::forecast::Consequence;
@@ -90,6 +91,7 @@ impl Monitor {
             may_restart: false,
             reasons: vec![reason],
             is_down: false,
+            has_lost_records: false,
             relieved: TopicCounts::new(),
             impacts: Vec::new(),
         };
@@ -188,6 +190,8 @@ impl Monitor {
             may_restart: reasons.is_empty(),
             reasons,
             is_down,
+            has_lost_records: !current.metadata.is_active(broker)
+                && brokers_with_lost_records(&self.readings.lost_records).contains(&broker),
             relieved,
             impacts,
         }

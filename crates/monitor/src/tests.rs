@@ -24,6 +24,7 @@ use tanist_model::kafka::authentication::{AuthenticationFailure, CertificateExpi
 use tanist_model::kafka::metadata::OngoingReassignment;
 use tanist_model::operator::query::Traffic;
 use tanist_model::operator::query::{PartitionFilter, PartitionPage, PartitionQuery};
+use tanist_text::chat::Names;
 use tanist_text::render::{Style, answer};
 
 const THREE_RACKS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
@@ -83,6 +84,37 @@ fn healthy_cluster_has_no_risks() {
             No risks found: any one broker can fail, and all topics still accept writes.
         "#]],
     );
+}
+
+#[test]
+fn replication_factor_is_known_only_if_all_partitions_have_it() {
+    let factors = |partitions: &str| {
+        let reading = metadata_reading(&format!("{THREE_RACKS}{partitions}"), START);
+        Vec::from_iter(
+            Names::of(&reading.metadata)
+                .replication_factors
+                .into_values(),
+        )
+    };
+
+    assert_eq!(factors("p0..p1 led b1 of 1,2 isr 1,2\n"), [2]);
+    assert!(factors("p0 led b1 of 1,2 isr 1,2\np1 led b1 of 1 isr 1\n").is_empty());
+    assert!(factors("p0 led b1 of 1,2,3 isr 1,2 reassigning\n").is_empty());
+}
+
+#[test]
+fn unknown_min_isr_gives_no_all_clear() {
+    let cluster = format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3\n");
+    let mut reading = metadata_reading(&cluster, START);
+    for topic in Arc::make_mut(&mut reading.metadata).topics.values_mut() {
+        topic.min_isr = None;
+    }
+    let mut monitor = Monitor::default();
+    note(&mut monitor, START, Fact::ClusterMetadata(reading));
+
+    let view = risks(&monitor, START, 3);
+    let text = answer(&OperatorResponse::Risks(Box::new(view)), Style::plain(200));
+    assert!(text.contains("not known what stops"), "{text}");
 }
 
 #[test]

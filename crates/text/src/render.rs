@@ -23,7 +23,7 @@ pub use answer::impact::{
 };
 pub use answer::overview::{IncidentAnswers, Overview, Urgency, overview};
 pub use answer::replication::{age_note, effective_value, problem_text};
-pub use answer::restart_check::restart_objections;
+pub use answer::restart_check::{before_restart, restart_objections};
 pub use answer::risks::{largest_topics, listed_risk_text, no_risks_text, risk_text, targets_text};
 pub use answer::{answer, answer_text, choice_label, model_turn, other_commands, role_source};
 pub use audit::cost::{kafka_alone_text, outage_text, write_outage_text, writes_text};
@@ -31,7 +31,7 @@ pub use audit::first_answers::FirstAnswers;
 pub use audit::history::{missing_audit_records, record_log_line, unknown_period, unwatched_text};
 pub use audit::incident::{
     IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown,
-    incident_story, record_texts, response_text, totals,
+    incident_story, interventions_text, record_texts, response_text, totals,
 };
 pub use change::advice::advice_text;
 pub use change::demotions::demotion_text;

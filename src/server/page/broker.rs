@@ -136,7 +136,12 @@ fn answers(
     html! {
         dl.answers id="answers" {
             div { dt { "May it be restarted now?" } " " dd { @match check {
-                Some(view) if view.may_restart => b { "Yes." },
+                Some(view) if view.may_restart => {
+                    b { "Yes." }
+                    @if let Some(first) = render::before_restart(view) {
+                        " " (with_controls(&first, visitor))
+                    }
+                },
                 Some(view) => {
                     b { "No." } " "
                     (with_controls(&render::restart_objections(view), visitor))

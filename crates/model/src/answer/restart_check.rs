@@ -24,6 +24,9 @@ pub struct RestartCheckView {
     pub reasons: Vec<RestartObjection>,
     /// Whether the broker is down already.
     pub is_down: bool,
+    /// Whether its disk may have records that an unclean election has lost. Its start deletes them.
+    #[serde(default)]
+    pub has_lost_records: bool,
     /// Partitions that refuse writes because of the broker. After the restart, others lead them.
     pub relieved: TopicCounts,
     /// The partitions that do not serve their clients now.

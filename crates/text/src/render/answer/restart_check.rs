@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use tanist_model::answer::impact::Impact;
 use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::metadata::NamedPartitions;
@@ -15,16 +14,21 @@ use crate::render::formatting::{
     as_sentence, count_text, duration_text, escape, join_and, join_commas, named_partitions,
     quote_final_command, wrap,
 };
-use crate::render::sentences::{lift_throttle, tight_throttle};
+use crate::render::sentences::{lift_throttle, save_logs_first, tight_throttle};
 use crate::{Text, actions, text};
+
+/// Says what a person must do before a restart that is allowed, if anything.
+pub fn before_restart(view: &RestartCheckView) -> Option<Text> {
+    let to_save = view.has_lost_records.then_some(view.broker);
+    save_logs_first(&to_save.into_iter().collect())
+}
 
 pub(crate) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
     let broker = view.broker;
     if view.may_restart {
-        let has_lost_records = |impact: &&Impact| impact.with_lost_records.contains(&broker);
         let why: Text = match (view.is_down, view.relieved.is_empty()) {
-            (true, _) if let Some(impact) = view.impacts.iter().find(has_lost_records) => {
-                text!(", but read this first: {}", impact_without_time(impact))
+            _ if let Some(first) = before_restart(view) => {
+                text!(", but read this first: {}", first)
             }
             (true, _) => ". It serves no clients: start it, or restart it if it runs.".into(),
             (false, true) if view.impacts.is_empty() => Text::default(),

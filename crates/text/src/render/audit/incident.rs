@@ -312,7 +312,7 @@ pub fn response_text(report: &IncidentReport) -> String {
 }
 
 /// Says who requested, approved or rejected plans. Returns `None` if no person took part.
-pub(crate) fn interventions_text(report: &IncidentReport) -> Option<String> {
+pub fn interventions_text(report: &IncidentReport) -> Option<String> {
     if report.interventions.is_empty() {
         return None;
     }

@@ -264,6 +264,7 @@ fn restart_check_names_what_speaks_against_it() {
     let view = |reasons: Vec<RestartObjection>, is_down, relieved| RestartCheckView {
         broker: b(2),
         may_restart: reasons.is_empty(),
+        has_lost_records: false,
         reasons,
         is_down,
         impacts: Vec::new(),
