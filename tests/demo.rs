@@ -4,7 +4,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -377,15 +377,44 @@ fn browser_shows_an_incident_without_errors() {
     }
 }
 
-/// `tests/page.py` opens the pages in a real browser.
-#[test]
-#[cfg_attr(not(feature = "soak"), ignore = "needs Chromium and PyPI")]
-fn pages_work_in_a_browser() {
+fn python_with_browser() -> PathBuf {
     let has_chromium = Command::new("chromium").arg("--version").output().is_ok();
     let Some(python) = python::python().filter(|python| python.exists() && has_chromium) else {
         missing::missing("Chromium or the Python packages of the tests are missing");
     };
+    python
+}
 
+/// Runs a script in `tests` that starts its own nodes, in a new folder.
+fn run_script_with_nodes(python: &Path, name: &str) {
+    let folder = tempfile::tempdir().expect("can create a folder");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests")
+        .join(name);
+    let output = Command::new(python)
+        .arg(script)
+        .arg(env!("CARGO_BIN_EXE_tanist"))
+        .arg(folder.path())
+        .output();
+    let output = output.expect("Python starts");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Chromium and PyPI")]
+fn one_browser_uses_two_nodes_on_one_host() {
+    run_script_with_nodes(&python_with_browser(), "two_nodes.py");
+}
+
+/// `tests/page.py` opens the pages in a real browser.
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Chromium and PyPI")]
+fn pages_work_in_a_browser() {
+    let python = python_with_browser();
     let mut demo = RunningDemo::start_with_speed("1", &[]);
     demo.wait_for("Type `kill b1`");
     let addresses: Vec<&str> = demo
@@ -475,19 +504,7 @@ fn people_sign_in_at_an_identity_provider() {
         missing::missing("the Python packages of the tests are missing");
     };
 
-    let folder = tempfile::tempdir().expect("can create a folder");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sign_in.py");
-    let output = Command::new(python)
-        .arg(script)
-        .arg(env!("CARGO_BIN_EXE_tanist"))
-        .arg(folder.path())
-        .output();
-    let output = output.expect("Python starts");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    run_script_with_nodes(&python, "sign_in.py");
 }
 
 /// Returns a response with its headers.

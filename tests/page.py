@@ -323,6 +323,8 @@ def decide_about_one_plan(browser: Browser) -> None:
     page.locator("#mode").get_by_label("Reason, for the audit log").fill("a test of the page")
     page.get_by_role("button", name="Change the mode").click()
     expect(page.locator(".trio")).to_contain_text("mode approve")
+    page.goto(f"{NODE}/settings")
+    expect(page.locator("#files")).to_contain_text("but changed to approve")
     page.goto(f"{NODE}/")
 
     demo = open_page(browser, DEMO)
@@ -335,6 +337,13 @@ def decide_about_one_plan(browser: Browser) -> None:
     expect(form.get_by_role("textbox")).to_have_value("")
     check_and_save(page, "joint-plan", 1440, "light")
 
+    form.get_by_role("textbox").fill("both of them")
+    demo.locator("#faults").get_by_role("button", name="Repair b1").click()
+    expect(page.locator("#unsent")).to_contain_text(re.compile("“Approve the failover of b1 and b4” is gone.*both of them"))
+    expect(page.get_by_role("button", name="Approve")).to_have_text(["Approve the failover of b4"])
+    expect(page.locator("form", has_text="Approve the failover of b4").get_by_role("textbox")).to_have_value("")
+    demo.locator("#faults").get_by_role("button", name="Client cut b1").click()
+
     incident = open_page(browser, f"{NODE}/brokers/b4", 390)
     incident.locator("#answers").get_by_role("link", name="Open inc-").click()
     expect(incident.locator("h1")).to_contain_text("b4, and Tanist asked for an approval")
@@ -344,6 +353,47 @@ def decide_about_one_plan(browser: Browser) -> None:
     expect(incident.locator("h1")).to_contain_text("rejected Tanist's plan")
     for opened in (incident, demo, page):
         opened.close()
+
+
+def approve_a_joint_plan(browser: Browser) -> None:
+    """The rejection holds only for its fault, so b1 and b4 are repaired and fail again."""
+    demo = open_page(browser, DEMO)
+    page = open_page(browser, f"{NODE}/")
+    for broker in ("b1", "b4"):
+        demo.locator("#faults").get_by_role("button", name=f"Repair {broker}").click()
+    expect(page.locator("h1")).to_have_text(re.compile("partitions are served"))
+    for broker in ("b1", "b4"):
+        demo.locator("#faults").get_by_role("button", name=f"Client cut {broker}").click()
+    page.locator("form", has_text="Approve the failover of b1 and b4").get_by_role("textbox").fill("go ahead")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("button", name="Approve")).to_have_count(0)
+
+    for broker in ("b1", "b4"):
+        page.goto(f"{NODE}/brokers/{broker}")
+        page.locator("#answers").get_by_role("link", name="Open inc-").click()
+        expect(page.locator("h1")).to_contain_text("took over")
+        expect(page.locator("#verdict")).to_contain_text(re.compile("approved Tanist's plan.*go ahead"))
+    page.close()
+    demo.close()
+
+
+def tell_two_failures_apart(browser: Browser) -> None:
+    """b4 is repaired, and crashes before its failback."""
+    demo = open_page(browser, DEMO)
+    page = open_page(browser, f"{NODE}/brokers/b4")
+    incident = page.locator("#answers").get_by_role("link", name="Open inc-").inner_text().split()[-1]
+    demo.locator("#faults").get_by_role("button", name="Repair b4").click()
+    expect(page.locator("#answers")).to_contain_text("returns the leadership to b4")
+    demo.locator("#faults").get_by_role("button", name="Kill b4").click()
+
+    page.goto(f"{NODE}/incidents/{incident}")
+    rows = page.locator("#earlier").get_by_role("link", name=incident, exact=True)
+    expect(rows).to_have_count(2)
+    for row, headline in [(rows.last, "Clients cannot connect to b4"), (rows.first, "b4 has crashed")]:
+        row.click()
+        expect(page.locator("h1")).to_contain_text(headline)
+    page.close()
+    demo.close()
 
 
 def lose_the_majority(browser: Browser) -> None:
@@ -440,6 +490,8 @@ def main() -> None:
             recover_partitions(browser)
         else:
             decide_about_one_plan(browser)
+            approve_a_joint_plan(browser)
+            tell_two_failures_apart(browser)
         browser.close()
     if problems:
         sys.exit("\n".join(dict.fromkeys(problems)))

@@ -248,6 +248,7 @@ fn verdict(
     let more = html! {
         @if let Some(doubt) = &story.answers.doubt { b { (doubt) } " " }
         (id) ", began at " (began) ". "
+        @if let Some(who) = render::interventions_text(&story.report) { (who) ". " }
         @if !story.reason.is_empty() { (with_controls(&story.reason, visitor)) " " }
         @match (end, &now) {
             (Some(end), _) => {
