@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Certificate, Client, Identity, redirect, retry};
+use reqwest::{Client, Identity, redirect, retry};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 
@@ -18,6 +18,7 @@ use crate::server::command_line::{self, Envelope};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::basics::ids::RequestId;
 use tanist_model::operator::request::{OPERATOR_VERSION, RequestBody};
+use tanist_platform::{http_client, text_file};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Each request has a time within which the trio must answer, and the client waits this much
@@ -128,7 +129,9 @@ fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, Strin
         (ApiAddress::Tcp(place), Some(TlsFiles { cert, key, ca })) => {
             let identity =
                 Identity::from_pem(&[read(cert)?, read(key)?].join(&b'\n')).map_err(unusable)?;
-            let authorities = Certificate::from_pem_bundle(&read(ca)?).map_err(unusable)?;
+            let authorities = text_file::read(ca)
+                .and_then(http_client::authorities)
+                .map_err(|error| TlsError::Unreadable(ca.clone(), error))?;
             (
                 builder.identity(identity).tls_certs_only(authorities),
                 format!("https://{place}"),

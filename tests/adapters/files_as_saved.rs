@@ -1,7 +1,8 @@
 //! The program reads files as people save them, and refuses quickly what is no such file.
 
+use std::fs::File;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// Returns a text as editors and shells save it, each with a name.
 pub(crate) fn variants(text: &str) -> [(&'static str, Vec<u8>); 4] {
@@ -18,17 +19,21 @@ pub(crate) fn variants(text: &str) -> [(&'static str, Vec<u8>); 4] {
     ]
 }
 
-/// Returns the exit status and all output. No node listens at the address.
+/// Returns the exit status and all output. No node listens at the address. The standard input is
+/// the folder's `file`, if there is one.
 fn run(folder: &Path, line: &str) -> (Option<i32>, String) {
+    let input = File::open(folder.join("file")).map_or_else(|_| Stdio::null(), Stdio::from);
     let output = Command::new(env!("CARGO_BIN_EXE_tanist"))
         .args(line.split(' '))
         .current_dir(folder)
+        .stdin(input)
         .env("TANIST_SERVER", "unix:no-node")
         .env_remove("TANIST_CONFIG")
         .output()
         .unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    (output.status.code(), text)
+    // A simulation repeats the lines of its file, also an empty last one.
+    (output.status.code(), text.trim_end().to_owned())
 }
 
 #[test]
@@ -44,7 +49,13 @@ fn each_kind_of_file_gives_the_result_of_a_clean_one() {
             "\"a:1\"",
         ),
         ("status --token-file file", "tanist_example\n", "no-node"),
+        ("status --token-file -", "tanist_example\n", "no-node"),
         ("change reassign file --dry-run", reassignment, "no-node"),
+        (
+            "simulate file --no-summary",
+            "world brokers=3\n\nrun 1s\n",
+            "run 1s",
+        ),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("file");
@@ -107,4 +118,16 @@ fn letter_in_another_encoding_matters_only_in_a_value() {
         text.contains("file:4") && text.contains("save the file as UTF-8"),
         "{text}"
     );
+}
+
+#[test]
+fn scenario_in_another_encoding_is_not_rewritten() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file");
+    let scenario = b"# M\xfcnchen\nworld brokers=3\n\nrun 1s\n";
+    std::fs::write(&file, scenario).unwrap();
+
+    let (_, text) = run(folder.path(), "simulate file --rewrite");
+    assert!(text.contains("save the file as UTF-8"), "{text}");
+    assert_eq!(std::fs::read(&file).unwrap(), scenario);
 }
