@@ -29,8 +29,9 @@ setup: ## installs what all tests need
 	@tests/setup/setup.sh all
 
 # Clippy shares the results of build scripts with the tests, so librdkafka is built only once.
-lint: ## checks the format, runs Clippy on all targets, and builds the documentation of the code
+lint: ## checks the scripts and the format, runs Clippy on all targets, and builds the documentation of the code
 	@tests/setup/setup.sh lint
+	tests/runners/lint_scripts.sh
 	cargo fmt --all --check
 	MAKEFILES="$(CURDIR)/tests/setup/unoptimised.mk" cargo clippy --locked $(WORKSPACE) --all-targets -- --deny warnings
 	MAKEFILES="$(CURDIR)/tests/setup/unoptimised.mk" RUSTDOCFLAGS="--deny warnings" \
@@ -112,7 +113,7 @@ bench-lag: release ## measures the noise between healthy followers, and failover
 bench-audit: release ## measures the commands that read a long audit log (minutes; needs 8 GB in TMPDIR)
 	tests/measurements/bench_audit.py $(TARGET)/release/tanist --publish
 
-bench-sim: release ## measures the simulator (minutes)
+bench-sim: release ## measures large simulated clusters and the simulator (half an hour)
 	tests/measurements/bench_sim.py $(TARGET)/release/tanist
 
 release: ## builds the program without debug checks

@@ -27,6 +27,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
+      # The container's Python is too old.
+      - uses: astral-sh/setup-uv@v7
+        with:
+          activate-environment: true
       - run: make lint
       - run: make test
       - run: make scenarios

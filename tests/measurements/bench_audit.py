@@ -16,7 +16,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 from benchmarks_page import origin_of, replace_section
@@ -82,7 +82,7 @@ class Node:
         return [self.tanist, *arguments, "--config", self.settings]
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
+    def running(self) -> Generator[None]:
         """Begins once the node answers from its audit log."""
         with subprocess.Popen(self.command("run"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
             try:

@@ -26,7 +26,10 @@ list_packages() {
   need pkgconf pkg-config
   [[ -e /usr/include/openssl/ssl.h ]] || packages+=" libssl-dev"
   [[ -e /etc/ssl/certs/ca-certificates.crt || -d /etc/pki/tls ]] || packages+=" ca-certificates"
-  [[ "$purpose" != lint ]] || return 0
+  if [[ "$purpose" == lint ]]; then
+    need shellcheck shellcheck
+    return 0
+  fi
   has_java || packages+=" openjdk-25-jre-headless"
   need maven mvn
   need procps ps
@@ -76,19 +79,20 @@ install_packages() {
   fi
 }
 
+# install_python_packages REQUIREMENTS FOLDER DESCRIPTION
 install_python_packages() {
-  has PyPI && return 0
+  cmp -s "$1" "$2/installed.txt" && return 0
   if ! python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
-    say "Python 3.15 or newer with venv is missing; until it is on the PATH, tests that need Python packages are skipped"
+    say "Python 3.15 or newer with venv is missing; until it is on the PATH, checks that need Python packages cannot run"
     return 0
   fi
-  say "installing a solver, an MCP client and a browser driver for tests from PyPI (200 MB)"
-  rm -rf "$python_home"
-  if python3 -m venv "$python_home" &&
-    "$python_home/bin/python3" -m pip install --quiet --no-input --disable-pip-version-check --no-deps --only-binary :all: -r tests/setup/python.txt; then
-    cp tests/setup/python.txt "$python_home/installed.txt"
+  say "installing $3"
+  rm -rf "$2"
+  if python3 -m venv "$2" &&
+    "$2/bin/python3" -m pip install --quiet --no-input --disable-pip-version-check --no-deps --only-binary :all: -r "$1"; then
+    cp "$1" "$2/installed.txt"
   else
-    say "the Python packages of the tests could not be installed; tests that need them are skipped"
+    say "the Python packages could not be installed; checks that need them cannot run"
   fi
 }
 
@@ -119,11 +123,16 @@ if [[ "$purpose" == demo ]]; then
   done
 fi
 has_commands cargo || { say "Rust is missing: install it with rustup"; exit 1; }
-[[ "$purpose" != lint && "$purpose" != test ]] || exit 0
+[[ "$purpose" != test ]] || exit 0
 
 mkdir -p "$cache"
 exec 9>"$cache/setup.lock"
 ! has_commands flock || flock 9
-[[ "$purpose" == demo && "${LLM:-on}" == off ]] || install_python_packages
+if [[ "$purpose" == lint ]]; then
+  install_python_packages tests/setup/linters.txt "$linters_home" "Ruff and ty from PyPI"
+  exit 0
+fi
+[[ "$purpose" == demo && "${LLM:-on}" == off ]] ||
+  install_python_packages tests/setup/python.txt "$python_home" "a solver, an MCP client and a browser driver for tests from PyPI (200 MB)"
 [[ "${LLM:-on}" == off ]] || install_model
 say "ready"

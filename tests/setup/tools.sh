@@ -3,6 +3,7 @@
 PATH="$PATH:/usr/sbin:/sbin" # mkfs and losetup are there
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/tanist"
 python_home="$cache/python" # tests look for python/bin/python3 below the cache
+linters_home="$cache/linters"
 
 has_commands() {
   local command
@@ -34,6 +35,7 @@ has() {
     Prometheus) has_commands prometheus promtool prometheus-alertmanager ;;
     Python) has_commands python3 ;;
     PyPI) cmp -s tests/setup/python.txt "$python_home/installed.txt" ;;
+    linters) has_commands shellcheck && cmp -s tests/setup/linters.txt "$linters_home/installed.txt" ;;
     llama.cpp) [[ -e "$cache/llama/bin/llama-server" && -e "$cache/model.gguf" ]] ;;
     mount) can_mount ;;
     *) echo "a test names the unknown tool $1: add it to tests/setup/tools.sh" >&2 && exit 2 ;;
@@ -48,6 +50,7 @@ how_to_get() {
     Prometheus) echo "put prometheus, promtool and prometheus-alertmanager on the PATH" ;;
     Python) echo "install Python 3" ;;
     PyPI) echo "install Python 3.15 or newer with venv, and run make setup" ;;
+    linters) echo "install ShellCheck, and Python 3.15 or newer with venv, and run make lint again" ;;
     llama.cpp) echo "install llama.cpp or micromamba, and run make setup" ;;
     mount) echo "run as root on Linux" ;;
   esac
