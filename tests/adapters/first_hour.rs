@@ -101,7 +101,8 @@ fn follow(document: &str) {
         .filter_map(|part| part.strip_prefix("console\n"));
     for line in blocks.flat_map(str::lines) {
         // `make test` would start this test again. Another test checks that the targets exist.
-        if line.starts_with("$ make ") {
+        // The installation would take minutes, and replace the user's own program.
+        if line.starts_with("$ make ") || line.starts_with("$ cargo install ") {
             continue;
         }
         if let Some(command) = line.strip_prefix("$ ") {
