@@ -263,20 +263,20 @@ fn cpu_time() -> anyhow::Result<Duration> {
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 
 fn main() -> anyhow::Result<()> {
-    // `cargo bench --bench decisions -- recover` writes only that table, and so does `moves`.
+    // `cargo bench --bench decisions -- recover` measures only that, and so does `moves`.
     if std::env::args().any(|argument| argument == "moves") {
         return moves::write();
     }
     if std::env::args().any(|argument| argument == "recover") {
-        return recovery::write();
+        return recovery::print();
     }
 
-    trends::write()?;
+    trends::print()?;
     // `cargo bench --bench decisions -- whatif` leaves out the decisions, which take longest.
     if !std::env::args().any(|argument| argument == "whatif") {
         table::write()?;
     }
     what_if::write()?;
     moves::write()?;
-    recovery::write()
+    recovery::print()
 }

@@ -1,8 +1,7 @@
-//! Writes the table about `tanist recover` in BENCHMARKS.md: the plan for 1,000 partitions whose
-//! last in-sync replica is gone.
+//! Prints the CPU time of `tanist recover`: the plan for 1,000 partitions whose last in-sync
+//! replica is gone.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +17,6 @@ use tanist_model::failover::observation::{
 use tanist_model::kafka::metadata::{BrokerState, ClusterMetadata};
 use tanist_observe::readings::Readings;
 
-use super::page::replace_table;
 use super::table::RUNS;
 use super::{NOW, ReplicaLayout, cpu_time, metadata};
 
@@ -29,22 +27,13 @@ const DEAD: BrokerId = BrokerId(1);
 const SHORTER: BrokerId = BrokerId(2);
 const BEST: BrokerId = BrokerId(3);
 
-pub(super) fn write() -> anyhow::Result<()> {
-    let mut rows = "| partitions in the cluster | CPU time |\n| ---: | ---: |\n".to_owned();
+pub(super) fn print() -> anyhow::Result<()> {
     for thousands in [1, 200] {
         let took = median_time(&readings(thousands * 1_000))?;
         ensure!(took <= GOAL, "the plan took {took:?}; the goal is {GOAL:?}");
-
-        let tenths = took.as_micros() / 100;
-        writeln!(
-            rows,
-            "| {thousands},000 | {}.{} ms |",
-            tenths / 10,
-            tenths % 10
-        )?;
+        println!("a recovery among {thousands},000 partitions: {took:.1?}");
     }
-
-    replace_table("recover", &rows)
+    Ok(())
 }
 
 fn median_time(readings: &Readings) -> anyhow::Result<Duration> {

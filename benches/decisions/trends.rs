@@ -1,4 +1,4 @@
-//! Writes the table about the memory of the charts in BENCHMARKS.md.
+//! Prints the memory that the charts need.
 
 use std::hint::black_box;
 
@@ -8,7 +8,6 @@ use tanist_model::answer::trend::{POINTS, STEP_MS};
 use tanist_model::basics::ids::TopicId;
 use tanist_monitor::trends::Trends;
 
-use super::page::replace_table;
 use super::what_if::memory_mb;
 
 const GROUPS: u32 = 10_000;
@@ -41,7 +40,7 @@ fn group(number: u32) -> GroupView {
 }
 
 /// Call this first. Later, the process uses memory again that it has freed.
-pub(super) fn write() -> anyhow::Result<()> {
+pub(super) fn print() -> anyhow::Result<()> {
     let groups: Vec<GroupView> = (0..GROUPS).map(group).collect();
     let traffic = (0..TOPICS)
         .map(|number| (TopicId(number.to_be_bytes()), Some(1)))
@@ -55,10 +54,6 @@ pub(super) fn write() -> anyhow::Result<()> {
 
     let more = memory_mb("VmRSS:")?.saturating_sub(before);
     black_box(trends);
-    let heading =
-        "| groups | topics with traffic | more memory after an hour |\n| ---: | ---: | ---: |";
-    replace_table(
-        "trends",
-        &format!("{heading}\n| {GROUPS} | {TOPICS} | {more} MB |\n"),
-    )
+    println!("charts of {GROUPS} groups and {TOPICS} topics: {more} MB more after an hour");
+    Ok(())
 }

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Measures the simulator and writes its table into BENCHMARKS.md: bench_sim.py TANIST.
+"""Writes the tables of large simulated clusters into BENCHMARKS.md, and prints the simulator's speed: bench_sim.py TANIST.
 
-The raw results are added to benches/results/sim.ndjson. Speed is measured per second of CPU time, so that other programs on the
-machine hardly change it. The simulator uses one thread.
+Speed is measured per second of CPU time, so that other programs on the machine hardly change it. The simulator uses one thread.
 """
 import json
 import os
@@ -47,7 +46,6 @@ def play_large_clusters(tanist):
 
 def main():
     tanist = sys.argv[1]
-    origin = origin_of(tanist)
     play_large_clusters(tanist)
     must_begin([tanist, "simulate", "benches/worlds/large.scn", "--no-summary"])
     scenario = lambda name: [tanist, "simulate", f"benches/worlds/{name}.scn", "--no-summary", "-o", "json"]
@@ -60,10 +58,6 @@ def main():
         "before": [run(scenario("large-before")) for _ in range(RUNS)],
         "large": [run(scenario("large")) for _ in range(RUNS)],
     }
-    with open("benches/results/sim.ndjson", "a", encoding="utf-8") as raw:
-        for name, figures in cells.items():
-            for figure in figures:
-                raw.write(json.dumps({"cell": name, **figure, "origin": origin}) + "\n")
     speed = lambda cell, key: statistics.median(one[key] / one["cpu_s"] for one in cells[cell])
     memory = max(one["rss_mib"] for one in cells["large"])
     # Both simulations are the same until the fault. The fastest runs were disturbed least by other programs.
@@ -80,8 +74,6 @@ def main():
     ]
     table = ["| measurement | result | goal | verdict |", "| --- | ---: | ---: | --- |"]
     table += [f"| {what} | {value} | {goal} | {'-' if good is None else yes(good)} |" for what, value, goal, good in rows]
-    head = f"{sum(map(len, cells.values()))} runs, one core each; cores: {os.cpu_count()}; load average: {os.getloadavg()[0]:.2f}."
-    replace_section("sim", "\n".join([head, "", *table, ""]), origin, "make bench-sim")
     print("\n".join(table))
 
 

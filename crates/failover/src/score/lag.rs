@@ -8,7 +8,7 @@ use tanist_model::kafka::metadata::Partition;
 /// The logs of healthy followers differ by what one fetch brings: up to `NOISE_MS` of the
 /// partition's traffic, or a batch of `NOISE_RECORDS_MIN` records. A larger difference counts as
 /// lag, even if it is a single batch. Such a batch is in flight too rarely to unbalance the
-/// leaders, and its records are worth keeping. BENCHMARKS.md has the measurement.
+/// leaders, and its records are worth keeping. `tanist-lab bench-noise` measures this.
 const NOISE_MS: u64 = 100;
 const NOISE_RECORDS_MIN: u64 = 100;
 

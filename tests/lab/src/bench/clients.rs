@@ -13,6 +13,7 @@ mod measurement;
 mod plan;
 mod report;
 mod testbed;
+mod zone;
 
 use std::fs;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use super::page;
 use super::results::{BenchArgs, Results};
 use crate::admin::error_chain;
 use crate::{LabError, Site};
-use measurement::{Measurement, runs_of};
+use measurement::Measurement;
 use plan::{BrokerFault, PlannedRun, Row};
 use report::Overview;
 use tanist_platform::clock;
@@ -53,9 +54,9 @@ pub struct ClientsArgs {
 /// How many runs are made, and which of them count.
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// Number of runs for each fault and row [default: 10 for kill, otherwise 5]
-    #[arg(long)]
-    runs: Option<u32>,
+    /// Number of runs for each fault and row
+    #[arg(long, default_value_t = 3)]
+    runs: u32,
     /// Start no further run after this time, such as 70m
     #[arg(long, value_parser = humantime::parse_duration)]
     budget: Option<Duration>,
@@ -106,8 +107,7 @@ async fn measure_missing(
     let mut testbed = None;
     let mut failed = Vec::new();
     for run in runs {
-        if results.has(&run.key(), &environment.commit) || kafka_never_recovers(run, &results.all())
-        {
+        if results.has(&run.key(), &environment.commit) {
             continue;
         }
         if args.budget.is_some_and(|budget| began.elapsed() >= budget) {
@@ -166,22 +166,6 @@ async fn measure(
     let measured = testbed.measure(run, environment).await?;
     *last = Some(testbed);
     Ok(measured)
-}
-
-/// Returns whether an earlier run has shown that Kafka alone does not notice this fault. A slow
-/// recovery from another fault may be bad luck, and so may any run with Tanist.
-fn kafka_never_recovers(run: PlannedRun, all: &[&Measurement]) -> bool {
-    !run.row.has_trio()
-        && matches!(
-            run.fault,
-            BrokerFault::DiskFreeze
-                | BrokerFault::DiskFreezeCrowded
-                | BrokerFault::ReplicationFreeze
-                | BrokerFault::ClientFreeze
-        )
-        && runs_of(all, run.row, run.fault)
-            .first()
-            .is_some_and(|first| !first.pauses.writes().has_ended)
 }
 
 /// Refuses to mix Kafka releases, machines or kinds of builds in one median.

@@ -61,7 +61,7 @@ impl results::Measurement for Measurement {
     }
 }
 
-/// Runs `bench-noise`. Skips rows that have a result already, and all rows with `--report`.
+/// Runs `bench-noise`, and prints its table. Skips rows that have a result already, and all rows with `--report`.
 pub fn run(NoiseArgs { common }: &NoiseArgs) -> Result<(), LabError> {
     let mut results: Results<Measurement> = common.open(NAME)?;
     let commit = match &common.commit {
@@ -89,7 +89,8 @@ pub fn run(NoiseArgs { common }: &NoiseArgs) -> Result<(), LabError> {
         })??;
     }
 
-    common.write(NAME, &results, section)
+    println!("{}", section(&results.all()));
+    Ok(())
 }
 
 /// Also the name of the topic.

@@ -17,10 +17,6 @@ pub(super) struct Origin {
     pub(super) commit: String,
     /// The day in UTC, such as `2026-12-31`.
     date: String,
-    /// Set if the measured commit is not known. `commit` and `date` then say when the run was
-    /// published.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_publishing_commit: bool,
 }
 
 impl Origin {
@@ -28,7 +24,6 @@ impl Origin {
         Self {
             commit: commit.to_owned(),
             date: clock::utc().date().to_string(),
-            is_publishing_commit: false,
         }
     }
 }
@@ -36,22 +31,15 @@ impl Origin {
 /// Returns a text such as `at commit 08b20f88 (2026-12-31)` for each commit, with the day of its
 /// last run.
 pub(super) fn describe<'a>(origins: impl Iterator<Item = &'a Origin>) -> Vec<String> {
-    let mut last_days: BTreeMap<String, &str> = BTreeMap::new();
+    let mut last_days: BTreeMap<&str, &str> = BTreeMap::new();
     for origin in origins {
-        let relation = if origin.is_publishing_commit {
-            "before"
-        } else {
-            "at"
-        };
-        let last_day = last_days
-            .entry(format!("{relation} commit {}", origin.commit))
-            .or_default();
+        let last_day = last_days.entry(&origin.commit).or_default();
         *last_day = std::cmp::max(*last_day, origin.date.as_str());
     }
 
     last_days
         .iter()
-        .map(|(commit, day)| format!("{commit} ({day})"))
+        .map(|(commit, day)| format!("at commit {commit} ({day})"))
         .collect()
 }
 

@@ -77,26 +77,14 @@ pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String
     )
 }
 
-/// Names the commits and dates. Runs of Kafka alone are named apart, because they may be older.
 fn describe_origins(runs: &[&RunConditions]) -> String {
-    let [tanist, alone] = [true, false].map(|has_trio| {
-        let chosen = runs
-            .iter()
-            .filter(|run| run.tanist_build.is_some() == has_trio);
-        origin::describe(chosen.map(|run| &run.origin))
-    });
-
-    let mut sentences = Vec::new();
-    if tanist.len() > 1 {
-        sentences.push("**The figures are from several commits of Tanist.**".to_owned());
-    }
-    if !tanist.is_empty() {
-        sentences.push(format!("Measured {}.", tanist.join(" and ")));
-    }
-    if !alone.is_empty() && alone != tanist {
-        sentences.push(format!("Kafka alone was measured {}.", alone.join(" and ")));
-    }
-    sentences.join(" ")
+    let origins = origin::describe(runs.iter().map(|run| &run.origin));
+    let warning = if origins.len() > 1 {
+        "**The figures are from several commits.** "
+    } else {
+        ""
+    };
+    format!("{warning}Measured {}.", origins.join(" and "))
 }
 
 fn load_range<F: Measurement>(measurements: &[&F]) -> String {

@@ -46,11 +46,6 @@ impl RunConditions {
             load_before: load_average(),
         }
     }
-
-    /// Returns whether the run counts for this commit. A run of Kafka alone counts for all commits.
-    fn counts_for(&self, commit: &str) -> bool {
-        self.tanist_build.is_none() || self.origin.commit == commit
-    }
 }
 
 fn load_average() -> Option<String> {
@@ -78,7 +73,7 @@ pub(super) struct BenchArgs {
     /// Path of BENCHMARKS.md; the README is found from there
     #[arg(long, default_value = "BENCHMARKS.md")]
     pub(super) page: PathBuf,
-    /// Do not measure anything, only update the table
+    /// Do not measure anything, only report the stored runs
     #[arg(long)]
     pub(super) report: bool,
 }
@@ -147,11 +142,12 @@ impl<F: Measurement> Results<F> {
         Ok(Self { measurements, file })
     }
 
-    /// Returns whether this run has a result that counts for this commit of Tanist.
+    /// Returns whether this run has a result of this commit. Kafka alone is measured again for each
+    /// commit too, because the clients and the machine may have changed.
     pub(super) fn has(&self, key: &str, commit: &str) -> bool {
         self.measurements
             .get(key)
-            .is_some_and(|stored| stored.conditions().counts_for(commit))
+            .is_some_and(|stored| stored.conditions().origin.commit == commit)
     }
 
     pub(super) fn all(&self) -> Vec<&F> {
@@ -169,12 +165,13 @@ impl<F: Measurement> Results<F> {
     }
 }
 
-/// Adds a run, and drops the runs of its cell with another Tanist. No median thus mixes commits.
+/// Adds a run, and drops the runs of its cell from another commit. No median thus mixes commits.
 fn insert<F: Measurement>(measurements: &mut BTreeMap<String, F>, new: F) {
     let cell = new.key().split('#').next();
     let commit = &new.conditions().origin.commit;
-    measurements
-        .retain(|key, old| key.split('#').next() != cell || old.conditions().counts_for(commit));
+    measurements.retain(|key, old| {
+        key.split('#').next() != cell || old.conditions().origin.commit == *commit
+    });
     measurements.insert(new.key().to_owned(), new);
 }
 
@@ -246,7 +243,7 @@ mod tests {
 
         let reopened = Results::<Run>::open(&file).unwrap();
         assert_eq!(reopened.all(), results.all());
-        assert!(reopened.has("alone #1", "new"));
+        assert!(!reopened.has("alone #1", "new"));
         assert!(reopened.has("kill #1", "new"));
         assert!(!reopened.has("kill #2", "old"));
         assert!(reopened.has("hang #1", "old"));

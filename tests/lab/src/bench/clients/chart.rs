@@ -1,4 +1,4 @@
-//! Draws the README's table as an SVG bar chart, with one panel for each fault.
+//! Draws the README's table as an SVG bar chart, with one panel for each fault that lasts.
 //!
 //! The colours are CSS classes, so that they follow the reader's light or dark scheme. The chart
 //! has its own background, because the page around it can have the other scheme.
@@ -11,7 +11,7 @@ use super::report::Overview;
 const HEAD: &str = include_str!("chart.svg.in");
 
 /// Where the title of each panel begins. All lengths are pixels.
-const PANELS: [(u64, u64); BrokerFault::IN_README.len()] = [
+const PANELS: [(u64, u64); 6] = [
     (LEFT, 64),
     (456, 64),
     (686, 64),
@@ -25,7 +25,7 @@ const BAR_WIDTH_MAX: u64 = 210;
 
 pub(super) fn draw(overview: &Overview) -> String {
     let cells = overview.rows.iter().flat_map(|(_, cells)| cells);
-    let longest_ms = cells.map(|cell| cell.max.ms).fold(1, u64::max);
+    let longest_ms = cells.map(|cell| cell.writes.max.ms).fold(1, u64::max);
 
     let mut lines = Vec::new();
     for (fault, (x, y)) in BrokerFault::IN_README.into_iter().zip(PANELS) {
@@ -41,7 +41,7 @@ pub(super) fn draw(overview: &Overview) -> String {
             if x == LEFT {
                 lines.push(format!(r#"<text x="-10" text-anchor="end">{row}</text>"#));
             }
-            lines.push(bar(*row, cell, longest_ms));
+            lines.push(bar(*row, &cell.writes, longest_ms));
             lines.push("</g>".to_owned());
         }
     }

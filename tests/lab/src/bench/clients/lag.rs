@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn run_without_a_count_is_named() {
-        let runs = plan::plan(&[Row::Tanist], &[FAULT], Some(3));
+        let runs = plan::plan(&[Row::Tanist], &[FAULT], 3);
         let mut runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
         for (run, records) in runs.iter_mut().zip([80, 60]) {
             run.loss = Some(Loss {

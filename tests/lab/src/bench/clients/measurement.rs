@@ -38,7 +38,7 @@ pub(super) struct Measurement {
     pub(super) findings: Option<Vec<(BrokerId, FindingKind)>>,
     /// `None` if no record shows a request of Tanist that Kafka has applied.
     pub(super) request: Option<RequestTimes>,
-    /// `None` unless a follower lagged.
+    /// `None` unless a follower lagged, or the zone was cut off.
     pub(super) loss: Option<Loss>,
 }
 

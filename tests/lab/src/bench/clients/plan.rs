@@ -70,6 +70,8 @@ pub(super) enum BrokerFault {
     ReplicationFreeze,
     #[strum(to_string = "a follower stops fetching")]
     FetchFreeze,
+    #[strum(to_string = "a zone is cut off for 6 s")]
+    ZoneCut,
     #[strum(to_string = "a disk hangs under 16 more producers")]
     DiskFreezeCrowded,
     #[strum(to_string = "clients cannot reach a broker")]
@@ -106,13 +108,14 @@ pub(super) enum BrokerFault {
 }
 
 impl BrokerFault {
-    pub(super) const IN_README: [Self; 6] = [
+    pub(super) const IN_README: [Self; 7] = [
         Self::Kill,
         Self::HostLost,
         Self::Hang,
         Self::DiskFreeze,
         Self::ReplicationFreeze,
         Self::FetchFreeze,
+        Self::ZoneCut,
     ];
 
     /// Returns to how many partitions of the broker new connections write after the fault. Most
@@ -129,10 +132,10 @@ impl BrokerFault {
         self.injected_kind() == Some("kill")
     }
 
-    /// Returns the name of the lab's fault. `None` for a lost host.
+    /// Returns the name of the lab's fault. `None` for a lost host or a cut-off zone.
     pub(super) fn injected_kind(self) -> Option<&'static str> {
         Some(match self {
-            Self::HostLost | Self::ControllerHostLost => return None,
+            Self::HostLost | Self::ControllerHostLost | Self::ZoneCut => return None,
             Self::Kill
             | Self::KillAmong150
             | Self::KillAmong10000
@@ -163,11 +166,6 @@ impl BrokerFault {
             Self::KillAmong30000 => Some(OtherPartitions::OnOtherBrokers(30_000)),
             _ => None,
         }
-    }
-
-    /// The pause after a kill is as short as the timers that it meets, so it varies most.
-    fn default_rounds(self) -> u32 {
-        if self == Self::Kill { 10 } else { 5 }
     }
 
     pub(super) fn loses_host(self) -> bool {
@@ -285,17 +283,15 @@ impl PlannedRun {
     }
 }
 
-/// Returns the runs round by round, so that a stopped benchmark leaves a whole table. Without a
-/// number of `rounds`, each fault gets its default.
-pub(super) fn plan(rows: &[Row], faults: &[BrokerFault], rounds: Option<u32>) -> Vec<PlannedRun> {
-    let rounds_of = |fault: &BrokerFault| rounds.unwrap_or(fault.default_rounds());
+/// Returns the runs round by round, so that a stopped benchmark leaves a whole table.
+pub(super) fn plan(rows: &[Row], faults: &[BrokerFault], rounds: u32) -> Vec<PlannedRun> {
     let mut all = Vec::new();
-    for round in 1..=faults.iter().map(rounds_of).max().unwrap_or(0) {
+    for round in 1..=rounds {
         let mut runs: Vec<PlannedRun> = Vec::new();
         for &fault in faults {
             runs.extend(rows.iter().map(|&row| PlannedRun { row, fault, round }));
         }
-        runs.retain(|run| run.is_useful() && round <= rounds_of(&run.fault));
+        runs.retain(|run| run.is_useful());
         runs.sort_by_key(|run| run.cluster_kind());
 
         // A round begins on the last cluster of the round before. This also changes which runs get
@@ -315,8 +311,8 @@ mod tests {
 
     #[test]
     fn rounds_are_whole_and_share_clusters() {
-        let mut runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(2));
-        assert_eq!(runs.len(), 48);
+        let mut runs = plan(&Row::IN_README, &BrokerFault::IN_README, 2);
+        assert_eq!(runs.len(), 56);
         assert!(runs.is_sorted_by_key(|run| run.round));
 
         runs.dedup_by_key(|run| run.cluster_kind());
@@ -325,7 +321,7 @@ mod tests {
 
     #[test]
     fn ten_kills_cover_the_timer_of_librdkafka() {
-        let runs = plan(&[Row::Tanist], &[BrokerFault::Kill], None);
+        let runs = plan(&[Row::Tanist], &[BrokerFault::Kill], 10);
         let mut tenths: Vec<u128> = runs
             .iter()
             .map(|run| run.phase().as_millis() / 100)
@@ -336,7 +332,7 @@ mod tests {
 
     #[test]
     fn five_rounds_meet_each_second_between_two_readings() {
-        let runs = plan(&[Row::Tanist], &[BrokerFault::FetchFreeze], None);
+        let runs = plan(&[Row::Tanist], &[BrokerFault::FetchFreeze], 5);
         let seconds: Vec<u64> = runs.iter().map(|run| run.phase().as_secs()).collect();
         assert_eq!(seconds, [3, 1, 4, 2, 0]);
     }

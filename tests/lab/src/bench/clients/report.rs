@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use super::measurement::{Measurement, Pause, Summary, runs_of};
 use super::plan::{BrokerFault, Row};
 use crate::bench::{origin, other_work, page};
+use tanist_text::render::count_text;
 
 /// Relative to both pages.
 pub(super) const CHART_FILE: &str = "docs/images/pauses.svg";
@@ -15,11 +16,41 @@ pub(super) const CHART_FILE: &str = "docs/images/pauses.svg";
 #[derive(Debug)]
 pub(super) struct Overview {
     /// Each row has the faults in the order of [`BrokerFault::IN_README`].
-    pub(super) rows: Vec<(Row, Vec<Summary>)>,
+    pub(super) rows: Vec<(Row, Vec<Cell>)>,
     /// Says what the figures are, and from how many runs.
     pub(super) caption: String,
     /// The same for the README, with the size of the cluster and the commit of Tanist.
     readme_caption: String,
+}
+
+/// The runs of one fault in one row.
+#[derive(Debug)]
+pub(super) struct Cell {
+    pub(super) writes: Summary,
+    /// The median and the maximum of the lost acks=1 records, if the runs have counted them.
+    lost_records: Option<(u64, u64)>,
+}
+
+impl Cell {
+    fn of(runs: &[&Measurement]) -> Option<Self> {
+        let losses = runs.iter().filter_map(|run| Some(run.loss?.records));
+        Some(Self {
+            writes: Summary::of(runs.iter().map(|run| run.pauses.writes()))?,
+            lost_records: page::median_and_max(losses),
+        })
+    }
+
+    fn text(&self, pause_text: fn(&Summary) -> String) -> String {
+        let pause = pause_text(&self.writes);
+        match self.lost_records {
+            None => pause,
+            Some((_, 0)) => format!("{pause}, no record lost"),
+            Some((median, max)) => {
+                let records = count_text(median, "`acks=1` record");
+                format!("{pause}, {records} lost (at most {max})")
+            }
+        }
+    }
 }
 
 impl Overview {
@@ -32,18 +63,16 @@ impl Overview {
             let mut cells = Vec::new();
             for fault in BrokerFault::IN_README {
                 let runs = runs_of(all, row, fault);
-                cells.push(Summary::of(runs.iter().map(|run| run.pauses.writes()))?);
+                cells.push(Cell::of(&runs)?);
                 counts.insert(runs.len());
-                if row.has_trio() {
-                    origins.extend(runs.into_iter().map(|run| &run.conditions.origin));
-                }
+                origins.extend(runs.into_iter().map(|run| &run.conditions.origin));
             }
             rows.push((row, cells));
         }
 
         let origin = match origin::describe(origins.into_iter()).as_slice() {
             [only] => only.clone(),
-            _ => "with [several versions of Tanist](BENCHMARKS.md)".to_owned(),
+            _ => "at [several commits](BENCHMARKS.md)".to_owned(),
         };
         let figures = match (*counts.first()?, *counts.last()?) {
             (_, 1) => "Single runs".to_owned(),
@@ -82,7 +111,7 @@ impl Overview {
     }
 
     /// Returns a table with a line for each fault, and a column for each [`Row`].
-    fn table(&self, cell_text: fn(&Summary) -> String) -> String {
+    fn table(&self, pause_text: fn(&Summary) -> String) -> String {
         let columns = Row::IN_README.map(|row| row.to_string());
         let mut text = format!(
             "| How long do producers wait when ... | {} |\n|---|{}\n",
@@ -94,7 +123,7 @@ impl Overview {
                 .rows
                 .iter()
                 .filter_map(|(_, cells)| cells.get(index))
-                .map(cell_text)
+                .map(|cell| cell.text(pause_text))
                 .collect();
             text.push_str(&format!("| {fault} | {} |\n", cells.join(" | ")));
         }
@@ -200,7 +229,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::bench::clients::chart;
-    use crate::bench::clients::measurement::NewConnections;
+    use crate::bench::clients::measurement::{Loss, NewConnections};
     use crate::bench::clients::plan::{PlannedRun, plan};
     use crate::client::Recovery;
 
@@ -242,21 +271,21 @@ pub(super) mod tests {
 
     #[test]
     fn runs_of_two_commits_are_marked_on_both_pages() {
-        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(1));
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 1);
         let mut runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
-        let newer = runs.iter_mut().find(|run| run.run.row.has_trio()).unwrap();
-        newer.conditions.origin = origin::Origin::today("12345678");
+        let alone = runs.iter_mut().find(|run| !run.run.row.has_trio()).unwrap();
+        alone.conditions.origin = origin::Origin::today("12345678");
 
         let all: Vec<&Measurement> = runs.iter().collect();
         let readme = Overview::of(&all).unwrap().readme_section();
-        assert!(readme.contains("several versions of Tanist"), "{readme}");
+        assert!(readme.contains("several commits"), "{readme}");
         let page = details(&all);
         assert!(page.contains("several commits"), "{page}");
     }
 
     #[test]
     fn readme_has_one_figure_in_each_cell() {
-        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(3));
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 3);
         let runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
         let all: Vec<&Measurement> = runs.iter().collect();
 
@@ -266,21 +295,44 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn cut_off_zone_shows_its_lost_records() {
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 3);
+        let mut runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
+        for cut in runs
+            .iter_mut()
+            .filter(|run| run.run.fault == BrokerFault::ZoneCut)
+        {
+            let elects = cut.run.row.has_recommended_timeouts();
+            cut.loss = Some(Loss {
+                records: u64::from(elects) * u64::from(cut.run.round) * 100,
+                ..Loss::default()
+            });
+        }
+
+        let text = Overview::of(&Vec::from_iter(&runs))
+            .unwrap()
+            .readme_section();
+        let cells =
+            "for 6 s | 2.0 s, no record lost | 2.0 s, 200 `acks=1` records lost (at most 300) |";
+        assert!(text.contains(cells), "{text}");
+    }
+
+    #[test]
     fn partial_results_say_how_many_runs_they_have() {
-        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(3));
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 3);
         let runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
         let all: Vec<&Measurement> = runs.iter().collect();
 
-        assert!(Overview::of(&all[..23]).is_none());
+        assert!(Overview::of(&all[..27]).is_none());
         for (count, expected) in [
-            (24, "Single runs"),
-            (25, "A figure alone is a single run"),
-            (49, "of 2 to 3 runs"),
-            (72, "of 3 runs"),
-            (72, "| a broker crashes | 2.0 s (3.0 s) |"),
-            (72, "over 64 s (over 64 s)"),
-            (72, "at most 3 %"),
-            (72, "\nMeasured at commit 08b20f88 (2026-12-31).\n"),
+            (28, "Single runs"),
+            (29, "A figure alone is a single run"),
+            (57, "of 2 to 3 runs"),
+            (84, "of 3 runs"),
+            (84, "| a broker crashes | 2.0 s (3.0 s) |"),
+            (84, "over 64 s (over 64 s)"),
+            (84, "at most 3 %"),
+            (84, "\nMeasured at commit 08b20f88 (2026-12-31).\n"),
         ] {
             let some = &all[..count];
             let text = Overview::of(some).unwrap().benchmarks_section(some);

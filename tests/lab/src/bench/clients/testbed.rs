@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures::future::OptionFuture;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -13,6 +14,7 @@ use tokio::time;
 use super::applications::{Applications, JAVA_TOPIC, LIBRDKAFKA_TOPIC, PARTITIONS};
 use super::measurement::{Loss, Measurement, NewConnections};
 use super::plan::{BrokerFault, ClusterKind, OtherPartitions, PlannedRun, Row};
+use super::zone::{self, ZoneProducer};
 use crate::admin::{IDLE_TOPIC_PARTITIONS, is_fully_in_sync};
 use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT};
 use crate::bench::other_work::CpuTicks;
@@ -33,7 +35,7 @@ use tanist_platform::clock;
 /// The broker that fails, unless the fault depends on the active controller.
 pub(super) const VICTIM: BrokerId = BrokerId(1);
 /// The brokers with the partitions of the clients.
-const BROKERS: [BrokerId; 3] = [VICTIM, BrokerId(2), BrokerId(3)];
+pub(super) const BROKERS: [BrokerId; 3] = [VICTIM, BrokerId(2), BrokerId(3)];
 /// The topic for new connections. The victim leads all of its partitions.
 const PROBED_TOPIC: &str = "probed";
 
@@ -67,8 +69,8 @@ pub(super) struct BenchTestbed {
     /// The original state of the topics.
     topics: Vec<TopicView>,
     runs: u32,
-    /// The fault of the last run. `None` if healing it would not restore the cluster.
-    to_heal: Option<Fault>,
+    /// The faults that the last run has left. `None` if healing them would not restore the cluster.
+    to_heal: Option<Vec<Fault>>,
 }
 
 impl BenchTestbed {
@@ -151,7 +153,7 @@ impl BenchTestbed {
 
     /// Heals the broker, and restores the replica orders and the leaders.
     pub(super) async fn restore(&mut self) -> Result<(), LabError> {
-        if let Some(fault) = self.to_heal.take() {
+        for fault in self.to_heal.take().unwrap_or_default() {
             self.lab.cluster.heal(&fault)?;
         }
         for broker in BROKERS {
@@ -213,6 +215,7 @@ impl BenchTestbed {
         let folder = Folder::make(None, None)?;
         let _crowd = self.start_crowd(run.fault);
         let batch_load = self.start_batch_load(run.fault).await?;
+        let zone_producer = self.start_zone_producer(run.fault).await?;
         let (mut applications, trio) = futures::future::try_join(
             Applications::start(&self.lab.cluster, run),
             self.start_trio(run, &folder, environment),
@@ -245,15 +248,22 @@ impl BenchTestbed {
         if let Some(load) = &batch_load {
             load.kill_leader_ahead_of(&self.lab.cluster, run.slow_follower())
                 .await?;
-            self.to_heal = Some(Fault::kill(BatchLoad::LEADER));
+            self.to_heal = Some(vec![Fault::kill(BatchLoad::LEADER)]);
+        } else if zone_producer.is_some() {
+            self.to_heal = Some(Vec::new());
         } else {
             self.inject(run, victim)?;
         }
 
-        let (new_connections, pauses) = tokio::join!(
+        let cut = zone_producer
+            .as_ref()
+            .map(|_| zone::cut_for_a_while(&self.lab.cluster));
+        let (cut, new_connections, pauses) = tokio::join!(
+            OptionFuture::from(cut),
             self.probe(clock::now(), environment.watch_time),
             applications.watch(environment.watch_time)
         );
+        cut.transpose()?;
         let pauses = pauses?;
         let other_work_percent = CpuTicks::read()?.other_work_percent_since(ticks);
 
@@ -264,12 +274,13 @@ impl BenchTestbed {
                 .ok(),
             None => None,
         };
-        let loss = match batch_load {
-            Some(load) => Some(Loss::of(
+        let loss = match (batch_load, zone_producer) {
+            (Some(load), _) => Some(Loss::of(
                 &load.finish(&self.lab.cluster).await?,
                 run.slow_follower(),
             )),
-            None => None,
+            (None, Some(producer)) => Some(producer.finish(&self.lab.cluster).await?),
+            (None, None) => None,
         };
 
         let runs_before = self.runs;
@@ -333,13 +344,11 @@ impl BenchTestbed {
             BrokerFault::ClientDelay => format!("{kind} {victim} 300ms"),
             _ => format!("{kind} {victim}"),
         };
-        let fault: Fault = text
-            .parse()
-            .map_err(|error| LabError::Usage(format!("{text}: {error}")))?;
+        let fault = parse_fault(&text)?;
         self.lab.cluster.inject(&fault)?;
 
         // The command may kill the broker, which healing the fault does not undo.
-        self.to_heal = (run.row != Row::Isolate).then_some(fault);
+        self.to_heal = (run.row != Row::Isolate).then(|| vec![fault]);
         Ok(())
     }
 
@@ -351,6 +360,21 @@ impl BenchTestbed {
 
         let topic = format!("acks-1-run-{}", self.runs);
         BatchLoad::start(&self.lab.cluster, &topic, Traffic::FOR_LAG)
+            .await
+            .map(Some)
+    }
+
+    /// Returns `None` unless the zone is cut off.
+    async fn start_zone_producer(
+        &self,
+        fault: BrokerFault,
+    ) -> Result<Option<ZoneProducer>, LabError> {
+        if fault != BrokerFault::ZoneCut {
+            return Ok(None);
+        }
+
+        let topic = format!("zone-run-{}", self.runs);
+        ZoneProducer::start(&self.lab.cluster, topic)
             .await
             .map(Some)
     }
@@ -417,6 +441,11 @@ impl BenchTestbed {
         );
         Ok(format!("{:?}", ["sh", "-c", &script]))
     }
+}
+
+pub(super) fn parse_fault(text: &str) -> Result<Fault, LabError> {
+    text.parse()
+        .map_err(|error| LabError::Usage(format!("{text}: {error}")))
 }
 
 fn cluster_options(kind: ClusterKind, environment: &BenchEnvironment) -> ClusterOptions {
