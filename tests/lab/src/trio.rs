@@ -316,8 +316,9 @@ impl Trio {
             output,
         };
 
-        let ended = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
-        let ended = ended.map_err(|_| failed(format!("no response within {COMMAND_TIMEOUT:?}")))?;
+        let timeout = COMMAND_TIMEOUT + requested_wait(arguments).unwrap_or_default();
+        let ended = tokio::time::timeout(timeout, command.output()).await;
+        let ended = ended.map_err(|_| failed(format!("no response within {timeout:?}")))?;
         let ended = ended.map_err(|error| failed(error.to_string()))?;
         Ok(CommandOutput {
             exit_code: ended.status.code().unwrap_or(-1),
@@ -577,4 +578,10 @@ fn settings(
 
     text.push_str("]\n");
     text
+}
+
+/// Returns the value of a command's option `--wait`.
+fn requested_wait(arguments: &[&str]) -> Option<Duration> {
+    let mut from_option = arguments.iter().skip_while(|word| **word != "--wait");
+    humantime::parse_duration(from_option.nth(1)?).ok()
 }
