@@ -104,16 +104,19 @@ impl BusyTopic {
         Self { topic, producer }
     }
 
-    /// Waits until Tanist has seen the traffic. On a machine that cannot carry that much, the case
-    /// would prove nothing, so it fails.
+    /// Waits until Tanist has seen the full traffic. New brokers carry less while their JVMs warm
+    /// up. On a machine that never carries that much, the case would prove nothing, so it fails.
     async fn await_full_traffic(&self) {
-        let before = self.producer.acknowledged_min();
-        tokio::time::sleep(SEEN_TO_GROW).await;
+        until("the full traffic", async || {
+            let before = self.producer.acknowledged_min();
+            tokio::time::sleep(SEEN_TO_GROW).await;
 
-        let acknowledged = (self.producer.acknowledged_min() - before) as u64;
-        let records_per_s = acknowledged / SEEN_TO_GROW.as_secs();
-        println!("{}: {records_per_s} records a second", self.topic.name);
-        assert!(records_per_s >= u64::from(RECORDS_PER_S) * 9 / 10);
+            let acknowledged = (self.producer.acknowledged_min() - before) as u64;
+            let records_per_s = acknowledged / SEEN_TO_GROW.as_secs();
+            println!("{}: {records_per_s} records a second", self.topic.name);
+            (records_per_s >= u64::from(RECORDS_PER_S) * 9 / 10).then_some(())
+        })
+        .await;
     }
 
     /// Waits until the victim leads all partitions, or until other brokers lead all of them.
