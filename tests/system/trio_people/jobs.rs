@@ -110,7 +110,8 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
     )
     .await;
 
-    let weeks = ask("config TOPIC retention.ms=14d");
+    // The chat's request is carried out, so the assistant asks for another value.
+    let weeks = ask("config TOPIC retention.ms=21d");
     do_jobs(
         nodes,
         follower,
