@@ -6,6 +6,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use serde_json::Value;
 use tanist_lab::trio::Trio;
 
 use crate::missing::missing;
@@ -111,7 +112,7 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
         };
         let topic = testbed.topic().await;
         let nodes = TestTrio::begin(trio, folder).await;
-        nodes.await_ready().await;
+        let (leader, _) = nodes.await_ready().await;
         small.fill();
         let fault = testbed.freeze_victim();
         let took = testbed.recovered(&topic, fault).await;
@@ -121,7 +122,13 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
             "the other two nodes must act: {took:?}"
         );
 
-        nodes.await_record(1, "an outcome", is_done).await;
+        // If n3 leads the trio, it can stop between two steps. Its successor records how far it got.
+        let has_ended = |entry: &Value| {
+            let record = &entry["record"];
+            let is_taken_over = leader == 3 && record["written_by"] != 3;
+            is_done(entry) || (is_taken_over && record["body"]["outcome"]["status"] == "partial")
+        };
+        nodes.await_record(1, "an outcome", has_ended).await;
         until("the node to report its full disk", PATIENCE, async || {
             let log = log_without_records(&nodes.trio, 3);
             log.contains("make room").then_some(())
