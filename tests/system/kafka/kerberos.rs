@@ -128,11 +128,10 @@ async fn failover_needs_neither_the_first_ticket_nor_the_kdc() {
             == "no_token"
     };
     let status = await_status(trio, 1, "run out of tickets", lacks_ticket).await;
-    assert_eq!(
-        status["incidents"].as_array().unwrap().len(),
-        1,
-        "{status:#}"
-    );
+    let incidents = status["incidents"].as_array().unwrap().iter();
+    let failed = incidents.filter(|incident| incident["kind"] != "unknown");
+    let failed: Vec<&Value> = failed.map(|incident| &incident["broker"]).collect();
+    assert_eq!(failed, [b2.0], "{status:#}");
 
     cluster.start_kdc().await.unwrap();
     cluster.restart(b2).await.unwrap();
