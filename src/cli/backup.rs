@@ -7,6 +7,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, IsTerminal as _, Seek as _, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 
@@ -27,10 +28,15 @@ use tanist_model::audit::record::decode_record;
 use tanist_model::basics::chain::{ChainHead, sha256};
 use tanist_model::basics::ids::{ClusterId, Digest, RecordIndex, Term};
 use tanist_model::operator::request::RequestBody;
+use tanist_platform::clock;
 use tanist_store::audit::{AuditStore, PageLimit};
 use tanist_text::render;
 
 const FORMAT: &str = "tanist-backup-1";
+
+/// A node stores an audit record just after it has applied it to its state. A busy disk takes longer.
+const STORED_WITHIN: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Writes a backup into a new file, and checks it. Leaves no file behind after an error. Standard
 /// output gets a backup only after this check.
@@ -133,6 +139,8 @@ impl Backup {
 }
 
 async fn write_file(file: &File, state: &str, node: &mut ApiEndpoint) -> anyhow::Result<()> {
+    await_stored(decode_state(state.as_bytes())?.head.index, node).await?;
+
     let mut out = BufWriter::new(file);
     writeln!(out, "{}\n{state}", first_line(state.as_bytes()))?;
 
@@ -158,6 +166,25 @@ async fn write_file(file: &File, state: &str, node: &mut ApiEndpoint) -> anyhow:
 
     out.flush()?;
     Ok(file.sync_all()?)
+}
+
+/// Waits until the node's audit log has the last record of its state.
+async fn await_stored(head: RecordIndex, node: &mut ApiEndpoint) -> anyhow::Result<()> {
+    let deadline = clock::now() + STORED_WITHIN;
+    let request = RequestBody::AuditExport {
+        from: head,
+        with_header: false,
+    };
+    while let OperatorResponse::ExportPage { last, .. } = node.ask(&request).await?
+        && last < head
+    {
+        ensure!(
+            clock::now() < deadline,
+            "the node has not stored audit record {head} yet"
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 fn first_line(state: &[u8]) -> String {
@@ -317,7 +344,12 @@ pub(super) fn record_lines(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
     use super::*;
+    use crate::command_language::address::ApiAddress;
+    use crate::server::socket::tests::serve_in;
     use tanist_model::audit::export::{ExportHeader, gap_to_line, to_line};
     use tanist_model::audit::gap::{AuditGap, AuditGapReason};
     use tanist_model::audit::record::{Body, RECORD_VERSION};
@@ -325,6 +357,30 @@ mod tests {
     use tanist_model::basics::chain::ChainedRecord;
     use tanist_model::basics::ids::RaftIndex;
     use tanist_model::fixture;
+
+    #[tokio::test]
+    async fn backup_waits_for_the_records_of_its_state() {
+        let folder = tempfile::tempdir().unwrap();
+        let stored = Arc::new(AtomicU64::new(40));
+        let growing = Arc::clone(&stored);
+        serve_in(folder.path(), move |_| {
+            std::future::ready(OperatorResponse::ExportPage {
+                lines: Vec::new(),
+                next: None,
+                last: RecordIndex(growing.fetch_add(1, Ordering::Relaxed) + 1),
+            })
+        })
+        .await;
+        let mut node = ApiEndpoint {
+            token: None,
+            address: ApiAddress::Unix(folder.path().join("s")),
+            tls: None,
+            others: Vec::new(),
+        };
+
+        await_stored(RecordIndex(43), &mut node).await.unwrap();
+        assert_eq!(stored.load(Ordering::Relaxed), 43);
+    }
 
     /// Returns a backup with a valid first line, whatever `edit` does to its state.
     fn backup(edit: impl FnOnce(&mut State)) -> String {
