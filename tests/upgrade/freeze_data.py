@@ -19,7 +19,6 @@ with running_trio(sys.argv[1]) as trio:
     if archive.exists():
         sys.exit(f"{archive} exists, and must never change.")
 
-    trio.ask("people", "role", "ada", "approver")
     trio.fail_over("b1")
     trio.heal()
     trio.ask("change", "config", "orders", "retention.ms=30d")
@@ -34,6 +33,8 @@ with running_trio(sys.argv[1]) as trio:
     trio.ask("node", "init", node=3)
     trio.start(*NODES)
     wait_for("the end of the pause", lambda: trio.ask("resume"))
+    # A restore revokes the roles, so this one comes after it.
+    trio.ask("people", "role", "ada", "approver")
 
     # This incident stays open, so that the state is not empty.
     trio.fail_over("b2")
