@@ -40,8 +40,15 @@ const MOMENTS: [&str; 4] = [
 /// would have helped, and also after its rebalance at five minutes.
 fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> Result<(), String> {
     let middle = moment.replace("FIRST", first).replace("SECOND", second);
+    // By default, Tanist leaves a silent leader to Kafka, which would hide whether it has noticed.
+    let leads_again = moment == MOMENTS[3];
+    let option = if leads_again {
+        " replace-silent-after=3s"
+    } else {
+        ""
+    };
     let text = format!(
-        "world brokers=3 partitions=3 writes=20\nuntil 4m\n{first} b1\nrun 15s\n{middle}\n\
+        "world brokers=3 partitions=3 writes=20{option}\nuntil 4m\n{first} b1\nrun 15s\n{middle}\n\
          run 6s\nexpect all serve\nuntil 320s\nexpect all serve\n"
     );
 
