@@ -275,6 +275,7 @@ def send_forms_twice(browser: Browser) -> None:
     check_and_save(changes, "long-change", 320, "light")
 
     lowered.get_by_role("button", name="Undo").click()
+    expect(changes.locator("main")).to_contain_text("Nothing has been sent yet")
     changes.get_by_role("button", name=re.compile("[Ss]tart")).click()
     expect(changes.locator("#ended tr", has_text="Undo chg-")).to_contain_text("is done")
     expect(lowered.get_by_role("button", name="Undo")).to_have_count(0)
