@@ -41,8 +41,8 @@ const MOMENTS: [&str; 4] = [
 fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> Result<(), String> {
     let middle = moment.replace("FIRST", first).replace("SECOND", second);
     // By default, Tanist leaves a silent leader to Kafka, which would hide whether it has noticed.
-    let leads_again = moment == MOMENTS[3];
-    let option = if leads_again {
+    let is_silent_leader = moment == MOMENTS[3] && matches!(second, "hang" | "client-freeze");
+    let option = if is_silent_leader {
         " replace-silent-after=3s"
     } else {
         ""
