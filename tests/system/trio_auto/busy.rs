@@ -104,8 +104,8 @@ impl BusyTopic {
         Self { topic, producer }
     }
 
-    /// Waits until Tanist has seen the full traffic. New brokers carry less while their JVMs warm
-    /// up. On a machine that never carries that much, the case would prove nothing, so it fails.
+    /// Waits until Tanist has seen the full traffic. On a machine that never carries that much, the
+    /// case would prove nothing, so it fails.
     async fn await_full_traffic(&self) {
         until("the full traffic", async || {
             let before = self.producer.acknowledged_min();
