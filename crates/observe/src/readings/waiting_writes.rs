@@ -105,6 +105,10 @@ struct WaitingWrite {
     /// that had the same ones.
     conditions: Conditions,
     unchanged_since: Timestamp,
+    /// Whether this high watermark is left over from a higher `min.insync.replicas`, and no record
+    /// has come since. Lowering the minimum does not move it: the leader calculates it again only
+    /// when a follower's log grows (`Partition.updateFollowerFetchState`).
+    is_left_over: bool,
     /// Whether this high watermark was first seen in the periodic reading of all partitions, and
     /// not in a sample (an extra reading of a few suspicious ones).
     is_regular: bool,
@@ -202,6 +206,7 @@ impl WaitingWrites {
                 confirmed_at: reading.sent_at,
                 conditions,
                 unchanged_since: reading.sent_at,
+                is_left_over: false,
                 is_regular,
             };
             if let Some(known) = self.0.get(id)
@@ -212,22 +217,10 @@ impl WaitingWrites {
                 write.lags.clone_from(&known.lags);
             }
 
-            // If the high watermark has not moved, keep the time since which the writes wait. But
-            // start anew if the ISR has just grown back to its minimum: the time before is no
-            // evidence against the follower that has joined.
             if let Some(known) = self.0.get(id)
                 && known.high_watermark == high_watermark
-                && (write.conditions.is_below_min_isr || !known.conditions.is_below_min_isr)
             {
-                write.first_log_end_offset = known.first_log_end_offset;
-                write.since = known.since;
-                write.is_regular = known.is_regular;
-                if write.conditions == known.conditions {
-                    write.unchanged_since = known.unchanged_since;
-                }
-                if log_end_offset == known.log_end_offset {
-                    write.grew_at = known.grew_at;
-                }
+                write.continue_from(known);
             }
 
             waiting.push((*id, write));
@@ -426,6 +419,32 @@ impl WaitingWrites {
 }
 
 impl WaitingWrite {
+    /// Keeps the time since which the writes wait from `known`, the last reading, which had the same
+    /// high watermark.
+    fn continue_from(&mut self, known: &Self) {
+        let (before, now) = (&known.conditions, &self.conditions);
+        let has_reached_minimum = before.is_below_min_isr && !now.is_below_min_isr;
+        let has_grown = self.log_end_offset != known.log_end_offset;
+        self.is_left_over = (has_reached_minimum || (known.is_left_over && !has_grown))
+            && before.leader_epoch == now.leader_epoch
+            && before.isr == now.isr;
+
+        // The time in which the high watermark could not move is no evidence against a follower.
+        if has_reached_minimum || (known.is_left_over && !self.is_left_over) {
+            return;
+        }
+
+        self.first_log_end_offset = known.first_log_end_offset;
+        self.since = known.since;
+        self.is_regular = known.is_regular;
+        if now == before {
+            self.unchanged_since = known.unchanged_since;
+        }
+        if !has_grown {
+            self.grew_at = known.grew_at;
+        }
+    }
+
     fn records_after_high_watermark(&self) -> u64 {
         self.log_end_offset.0.saturating_sub(self.high_watermark.0)
     }
@@ -528,7 +547,8 @@ impl WaitingWrite {
             .copied()
             .filter(|broker| self.is_lacked_at(log_end_offset(*broker)) || has_stopped(*broker))
             .collect();
-        if !not_fetching.is_empty() {
+        // A high watermark that is left over stands still even if all followers fetch.
+        if !not_fetching.is_empty() || self.is_left_over {
             return not_fetching;
         }
 
