@@ -274,6 +274,7 @@ impl Checks {
             Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
+        self.excuse_moves_after_reassignments(&plan);
         for (id, step) in done_partitions(outcome, &plan) {
             if step == ExpectedState::ReplicaOrderAndLeader {
                 self.count_move(scene, incident, &plan, id)?;
