@@ -1,5 +1,6 @@
-//! Measures how well and how fast the optimiser balances generated clusters, and writes the table
-//! in BENCHMARKS.md.
+//! Measures how well and how fast the optimiser balances generated clusters, and prints a table.
+//!
+//! It shows the fullest broker in percent of the mean. The aim is 110 %, and 1 s for a plan.
 //!
 //! The table compares it with the placement rule of `kafka-reassign-partitions --generate`. It
 //! contains CPU times, so that a busy machine does not change the result: for the search, and for
@@ -7,8 +8,6 @@
 
 mod clusters;
 mod kafka_rule;
-#[path = "../shared/page.rs"]
-mod page;
 mod readings;
 
 use std::collections::BTreeMap;
@@ -171,7 +170,8 @@ fn main() -> anyhow::Result<()> {
         )?;
     }
 
-    page::replace_table("balance", &rows)
+    print!("{rows}");
+    Ok(())
 }
 
 fn measure<T>(run: impl Fn() -> T) -> anyhow::Result<(T, Duration)> {

@@ -9,8 +9,6 @@
 //! result.
 
 mod moves;
-#[path = "../shared/page.rs"]
-mod page;
 mod recovery;
 mod table;
 mod trends;
@@ -265,7 +263,7 @@ const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 fn main() -> anyhow::Result<()> {
     // `cargo bench --bench decisions -- recover` measures only that, and so does `moves`.
     if std::env::args().any(|argument| argument == "moves") {
-        return moves::write();
+        return moves::print();
     }
     if std::env::args().any(|argument| argument == "recover") {
         return recovery::print();
@@ -274,9 +272,9 @@ fn main() -> anyhow::Result<()> {
     trends::print()?;
     // `cargo bench --bench decisions -- whatif` leaves out the decisions, which take longest.
     if !std::env::args().any(|argument| argument == "whatif") {
-        table::write()?;
+        table::print()?;
     }
-    what_if::write()?;
-    moves::write()?;
+    what_if::print()?;
+    moves::print()?;
     recovery::print()
 }

@@ -1,5 +1,5 @@
-//! Writes the table about planned moves in BENCHMARKS.md: the plans that take a broker's leadership
-//! or its replicas away, in a cluster of 20,000 partitions.
+//! Prints the time of the plans that take a broker's leadership or its replicas away, in a cluster
+//! of 20,000 partitions.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,13 +14,12 @@ use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::request::ChangeRequest;
 use tanist_observe::tracker::BrokerTracker;
 
-use super::page::replace_table;
 use super::table::RUNS;
 use super::{BROKERS, ReplicaLayout, cpu_time, metadata, report, snapshot, tracker};
 
 const PARTITIONS: i32 = 20_000;
 
-pub(super) fn write() -> anyhow::Result<()> {
+pub(super) fn print() -> anyhow::Result<()> {
     let policy = Policy::default();
     let metadata = Arc::new(metadata(PARTITIONS, ReplicaLayout::EvenLeaders));
     let tracker = tracker(&metadata, &policy);
@@ -41,7 +40,8 @@ pub(super) fn write() -> anyhow::Result<()> {
         writeln!(rows, "| `{command}` | {}.{} ms |", tenths / 10, tenths % 10)?;
     }
 
-    replace_table("moves", &rows)
+    println!("{rows}");
+    Ok(())
 }
 
 fn median_time(

@@ -1,66 +1,41 @@
-//! Writes the table about decisions in BENCHMARKS.md: the time per partition for four cluster
-//! sizes.
+//! Prints the time of a decision, also per partition, for four cluster sizes.
 
-use std::fmt::Write as _;
-use std::fs;
 use std::hint::black_box;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use serde::Serialize;
 use tanist_failover::policy::{Mode, Policy};
 
-use super::page::{Origin, replace_table};
 use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, metadata, tracker};
 
 pub(super) const RUNS: usize = 21;
 
-/// One cell of the table and one line of the results file.
-#[derive(Debug, Serialize)]
+/// The medians of the runs with one layout and size.
+#[derive(Debug)]
 struct TableCell {
-    layout: &'static str,
-    partitions: i32,
-    runs: usize,
-    min_us: u128,
     median_us: u128,
-    max_us: u128,
     median_ns_per_partition: u128,
-    origin: Origin,
 }
 
-/// Measures all cells, stores them in `benches/results/core.ndjson` and updates the table.
-pub(super) fn write() -> anyhow::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+pub(super) fn print() -> anyhow::Result<()> {
     let policy = Policy {
         mode: Mode::Auto,
         ..Policy::default()
     };
-    let mut lines = String::new();
     let mut rows = header();
     for (layout_name, layout) in LAYOUTS {
         let measured = PARTITION_COUNTS
             .iter()
-            .map(|count| measure(layout_name, layout, *count, &policy));
+            .map(|count| measure(layout, *count, &policy));
         let cells: Vec<TableCell> = measured.collect::<anyhow::Result<_>>()?;
-        for cell in &cells {
-            writeln!(lines, "{}", serde_json::to_string(cell)?)?;
-        }
         rows.push_str(&row(layout_name, &cells));
     }
 
-    let results = root.join("benches/results/core.ndjson");
-    fs::write(&results, lines).with_context(|| format!("cannot write {}", results.display()))?;
-    replace_table("core", &rows)
+    println!("{rows}");
+    Ok(())
 }
 
-fn measure(
-    layout_name: &'static str,
-    layout: ReplicaLayout,
-    partitions: i32,
-    policy: &Policy,
-) -> anyhow::Result<TableCell> {
+fn measure(layout: ReplicaLayout, partitions: i32, policy: &Policy) -> anyhow::Result<TableCell> {
     let tracker = tracker(&Arc::new(metadata(partitions, layout)), policy);
     assert_eq!(decide(&tracker, policy), None, "the plan must be allowed");
     let run = |_| -> anyhow::Result<Duration> {
@@ -70,18 +45,11 @@ fn measure(
     };
     let mut runs: Vec<Duration> = (0..RUNS).map(run).collect::<anyhow::Result<_>>()?;
     runs.sort_unstable();
-    let at = |index: usize| runs.get(index).copied().unwrap_or_default();
-    let median = at(RUNS / 2);
+    let median = runs.get(RUNS / 2).copied().unwrap_or_default();
 
     Ok(TableCell {
-        layout: layout_name,
-        partitions,
-        runs: RUNS,
-        min_us: at(0).as_micros(),
         median_us: median.as_micros(),
-        max_us: at(RUNS - 1).as_micros(),
         median_ns_per_partition: median.as_nanos() / u128::from(partitions.unsigned_abs()),
-        origin: Origin::today()?,
     })
 }
 

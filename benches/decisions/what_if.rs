@@ -1,5 +1,5 @@
-//! Writes the table about dry runs in BENCHMARKS.md: 200 brokers in three racks, and 200,000
-//! partitions.
+//! Prints the time and the memory of dry runs with 200 brokers in three racks, and 200,000
+//! partitions. The goal for one failure is 2 s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -22,7 +22,6 @@ use tanist_model::operator::dry_run::WhatIf;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::tracker::BrokerTracker;
 
-use super::page::replace_table;
 use super::{NOW, ReplicaLayout, cpu_time, metadata, report, snapshot, tracker};
 
 const BROKERS: i32 = 200;
@@ -109,7 +108,7 @@ pub(super) fn memory_mb(name: &str) -> anyhow::Result<u64> {
     Ok(kb.with_context(|| format!("Linux does not report {name}"))? / 1000)
 }
 
-pub(super) fn write() -> anyhow::Result<()> {
+pub(super) fn print() -> anyhow::Result<()> {
     let policy = Policy {
         mode: Mode::Auto,
         ..Policy::default()
@@ -193,5 +192,6 @@ pub(super) fn write() -> anyhow::Result<()> {
         Ok(())
     })?;
 
-    replace_table("whatif", &rows)
+    println!("{rows}");
+    Ok(())
 }
