@@ -12,9 +12,10 @@ use tanist_model::audit::record::{AuditRecord, Body, Resolution};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
-use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
+use tanist_model::failover::plan::{Action, ExpectedState, Origin, Plan, StepCondition};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::metadata::has_same_brokers;
 
@@ -274,8 +275,11 @@ impl Checks {
             Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
-        self.excuse_moves_after_reassignments(&plan);
-        for (id, step) in done_partitions(outcome, &plan) {
+        let done = done_partitions(outcome, &plan);
+        for change in reassignments(&plan).filter(|change| done.contains_key(&change.partition)) {
+            self.excuse_reorder_after(scene, change);
+        }
+        for (id, step) in done {
             if step == ExpectedState::ReplicaOrderAndLeader {
                 self.count_move(scene, incident, &plan, id)?;
             }
@@ -388,6 +392,13 @@ impl Checks {
                 .insert(digest, (kept.record.written_by, kept.record.term));
         }
     }
+}
+
+fn reassignments(plan: &Plan) -> impl Iterator<Item = &ReplicaChange> {
+    plan.steps.iter().flat_map(|step| match &step.action {
+        Action::Change(ChangeStep::Reassign { partitions }) => partitions.as_slice(),
+        _ => &[],
+    })
 }
 
 /// Returns the partitions that were changed according to the outcome, each with the expected state

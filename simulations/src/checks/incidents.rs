@@ -8,11 +8,11 @@ use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_model::audit::record::{AuditRecord, Body};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::plan::ChangeStep;
+use tanist_model::change::plan::ReplicaChange;
 use tanist_model::failover::decision::{DecidedAction, Inaction};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::plan::{Action, Origin, Plan, PlanDigest};
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::metadata::BrokerState;
 
@@ -508,20 +508,13 @@ impl Checks {
 
     /// A person's reassignment can make a failed broker the first replica again. Its incident may
     /// then reorder that partition once more.
-    pub(super) fn excuse_moves_after_reassignments(&mut self, plan: &Plan) {
-        for step in &plan.steps {
-            let Action::Change(ChangeStep::Reassign { partitions }) = &step.action else {
-                continue;
-            };
-            for change in partitions {
-                for (incident, (broker, _)) in &self.incident_faults {
-                    if change.to.first() == Some(broker)
-                        && let Some(moved) =
-                            self.move_counts.get_mut(&(*incident, change.partition))
-                    {
-                        moved.away = moved.away.saturating_sub(1);
-                    }
-                }
+    pub(super) fn excuse_reorder_after(&mut self, scene: Scene<'_>, change: &ReplicaChange) {
+        for (incident, (broker, _)) in &self.incident_faults {
+            if change.to.first() == Some(broker)
+                && !scene.kafka.truth().is_operational(*broker)
+                && let Some(moved) = self.move_counts.get_mut(&(*incident, change.partition))
+            {
+                moved.away = moved.away.saturating_sub(1);
             }
         }
     }
