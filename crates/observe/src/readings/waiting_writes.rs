@@ -105,9 +105,9 @@ struct WaitingWrite {
     /// that had the same ones.
     conditions: Conditions,
     unchanged_since: Timestamp,
-    /// Whether this high watermark is left over from a higher `min.insync.replicas`, and no record
-    /// has come since. Lowering the minimum does not move it: the leader calculates it again only
-    /// when a follower's log grows (`Partition.updateFollowerFetchState`).
+    /// Whether this high watermark is left over from a higher `min.insync.replicas`, and the log
+    /// has not grown since the first reading with the lower one. A leader calculates its high
+    /// watermark again after a new record, ISR or leader epoch, but not after a new minimum.
     is_left_over: bool,
     /// Whether this high watermark was first seen in the periodic reading of all partitions, and
     /// not in a sample (an extra reading of a few suspicious ones).
@@ -427,7 +427,7 @@ impl WaitingWrite {
         let has_grown = self.log_end_offset != known.log_end_offset;
         self.is_left_over = (has_reached_minimum || (known.is_left_over && !has_grown))
             && before.leader_epoch == now.leader_epoch
-            && before.isr == now.isr;
+            && now.isr.is_subset(&before.isr);
 
         // The time in which the high watermark could not move is no evidence against a follower.
         if has_reached_minimum || (known.is_left_over && !self.is_left_over) {

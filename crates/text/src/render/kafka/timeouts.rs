@@ -1,5 +1,5 @@
 //! The timeouts that shorten the outage after a lost host, for `tanist doctor` and `tanist advise`.
-//! The figures are those of "Lost hosts" in `BENCHMARKS.md`.
+//! The figures are those of "How long producers wait" in `BENCHMARKS.md`.
 
 use crate::render::Style;
 use crate::render::change::plan::labelled;
