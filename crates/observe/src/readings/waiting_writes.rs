@@ -422,12 +422,17 @@ impl WaitingWrite {
     /// Keeps the time since which the writes wait from `known`, the last reading, which had the same
     /// high watermark.
     fn continue_from(&mut self, known: &Self) {
-        let (before, now) = (&known.conditions, &self.conditions);
+        let before = &known.conditions;
+        let now = &self.conditions;
         let has_reached_minimum = before.is_below_min_isr && !now.is_below_min_isr;
         let has_grown = self.log_end_offset != known.log_end_offset;
-        self.is_left_over = (has_reached_minimum || (known.is_left_over && !has_grown))
-            && before.leader_epoch == now.leader_epoch
-            && now.isr.is_subset(&before.isr);
+
+        // A new leader epoch or a new member of the ISR makes the leader calculate its high
+        // watermark again.
+        let is_recalculated =
+            now.leader_epoch != before.leader_epoch || !now.isr.is_subset(&before.isr);
+        let stays_left_over = known.is_left_over && !has_grown;
+        self.is_left_over = (has_reached_minimum || stays_left_over) && !is_recalculated;
 
         // The time in which the high watermark could not move is no evidence against a follower.
         if has_reached_minimum || (known.is_left_over && !self.is_left_over) {
